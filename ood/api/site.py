@@ -57,6 +57,7 @@ from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.ssh_keys import SshKeyHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
+from ood.api.operations.usage import UsageHandlers
 from ood.api.operations.variables import FindVariables, ResolveVariables, VariableHandlers
 from ood.api.operations.web_interface import WebInterfaceHandlers
 from ood.api.public.accounts import PublicAccounts
@@ -89,6 +90,7 @@ from ood.interfaces.settings_history import ISettingsHistory
 from ood.interfaces.storage import ISnapshotCommands, IStorageReports
 from ood.model.monitoring.resources import MachineUsage
 from ood.model.remarks import LOSSES_HEADER
+from ood.traffic.usage.recorder import UsageRecorder
 
 IDLE_SECONDS = 60
 """Idle timeout of connections, because reconnecting is cheap."""
@@ -178,6 +180,7 @@ class Api:
         problems: IProblems | None = None,
         diagnostics: IDiagnostics | None = None,
         usage: Callable[[], MachineUsage] | None = None,
+        usage_recorder: UsageRecorder | None = None,
         page: WebInterfaceFiles = NO_FILES,
         events: EventBus | None = None,
         clock: IReactorTime | None = None,
@@ -210,6 +213,7 @@ class Api:
         self.cluster_handlers = ClusterHandlers(cluster)
         self.diagnostics_handlers = DiagnosticsHandlers(controller, diagnostics)
         self.move_handlers = MoveHandlers(moves)
+        self.usage_handlers = UsageHandlers(usage_recorder)
         web_handlers = WebInterfaceHandlers(
             sessions, users, self._uploads, self.grants, accounts=self.accounts, web_url=web_url
         )
@@ -222,6 +226,7 @@ class Api:
                 search=search,
                 actions=actions,
             ),
+            self.usage_handlers,
             problem_handlers,
             self.diagnostics_handlers,
             AppHandlers(controller),

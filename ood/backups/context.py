@@ -35,6 +35,7 @@ from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import OnStep, Step
 from ood.model.document import App
 from ood.procmon.jobs.timetable import find_time_zone
+from ood.traffic.usage.recorder import UsageRecorder
 
 T = TypeVar("T")
 
@@ -153,6 +154,7 @@ class BackupContext:
     latencies: Callable[[str], Sequence[int]]
     is_interchangeable: Callable[[ResticSnapshot], bool]
     member: str = ""
+    usage: UsageRecorder | None = None
 
     @property
     def origin(self) -> BackupOrigin:

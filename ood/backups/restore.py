@@ -34,6 +34,7 @@ from ood.backups.selective_restore import (
     restore_from_snapshot,
     restore_selection,
 )
+from ood.backups.usage import restore_usage, take_usage
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
@@ -352,9 +353,11 @@ class _Restore:
                 )
                 raise error
             missing += tuple(await context.files_elsewhere(name))
+            usage = take_usage(directory)
             self._results[name] = await context.data.load(
                 name, directory, spent=True, occasion=occasion, overwrite=overwrite
             )
+            self._unrestored += await restore_usage(context, name, usage)
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
             if is_remote_repository(self._repository) and not (missing or saved.is_partial):
                 context.inherit(name, saved.time)
@@ -386,6 +389,7 @@ class _Restore:
             document = read_document((directory / SETTINGS_FILE).read_bytes())
             unplaced = await context.data.restore_service_files(directory)
             self._unrestored += (DataGap(app="", text=text) for text in unplaced)
+            self._unrestored += await restore_usage(context, "", take_usage(directory))
             settings = to_plain(document.settings)
             # Unchecked, so that the restore doesn't depend on the DNS provider.
             if dns := {key: settings.pop(key) for key in DNS_KEYS & settings.keys()}:

@@ -55,6 +55,7 @@ from ood.model.deployment.release import OnStep
 from ood.model.document import App, Document
 from ood.model.status import AppStatus
 from ood.system.runner import Runner
+from ood.traffic.usage.recorder import UsageRecorder
 
 T = TypeVar("T")
 
@@ -114,6 +115,7 @@ class Backups(TaskService):
         is_locked: Callable[[str], bool],
         latencies: Callable[[str], Sequence[int]],
         actions: ActionLog | None = None,
+        usage: UsageRecorder | None = None,
         renames: Callable[[], Sequence[Rename]],
     ) -> None:
         super().__init__()
@@ -139,6 +141,7 @@ class Backups(TaskService):
             hosted=hosted,
             is_out=is_out,
             member=member,
+            usage=usage,
             is_interchangeable=lambda saved: bool(
                 self.peers and self.peers.is_interchangeable(saved)
             ),

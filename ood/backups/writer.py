@@ -29,6 +29,7 @@ from ood.backups.core.restic_snapshots import (
 from ood.backups.errors import BackupSpaceError
 from ood.backups.pieces import PieceUploader, update_meter
 from ood.backups.restic import Restic
+from ood.backups.usage import save_usage
 from ood.common.paths import USERS_FILE
 from ood.common.progress import track_progress
 from ood.common.reporting import log_on_error
@@ -59,7 +60,7 @@ async def write_settings(context: BackupContext, directory: Path) -> tuple[DataG
     (directory / SETTINGS_FILE).write_bytes(msgspec.json.encode(rest))
     if users.exists():
         shutil.copyfile(users, directory / USERS_FILE)
-    return (*gaps, *context.stranded_databases())
+    return (*gaps, *await save_usage(context, "", directory), *context.stranded_databases())
 
 
 class BackupWriter:
@@ -135,7 +136,7 @@ class BackupWriter:
                 gaps = await context.data.save(name, saved, pieces)
             except PartlySavedError as error:
                 gaps, failure = await context.data.gaps(name), error
-            self._note_gaps(name, saved, gaps)
+            self._note_gaps(name, saved, (*gaps, *await save_usage(context, name, saved)))
             # These aren't stored with the backup: a restore that succeeds has overcome them.
             self.gaps[name] += tuple(await context.data.restore_obstacles(name))
             context.note_databases_elsewhere(name, saved)

@@ -51,6 +51,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "why": ("status.why", "Explain why an app is failing, slow or crashing"),
         "report": ("status.report", "Write an HTML report for an app's developer"),
         "traffic": ("status.traffic", "Show an app's requests by route, client and crawler"),
+        "usage": ("status.usage", "Show what each app has used in a month"),
         "profile": ("status.profile", "Record where an app spends its CPU time"),
         "dismiss": ("security.incidents", "Dismiss alerts or steps"),
         "monit": ("status.monit", "Monitor workers and logs live"),

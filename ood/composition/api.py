@@ -161,6 +161,7 @@ def make_api(
         problems=subsystems.records.problems,
         diagnostics=diagnostics.service,
         usage=usage,
+        usage_recorder=subsystems.usage,
         databases=databases,
         incidents=IncidentCommands(
             controller.machines,

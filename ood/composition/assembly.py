@@ -25,8 +25,10 @@ from ood.composition.notify import collect_evidence
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.composition.upgrade import InPlaceUpgrade
+from ood.composition.usage import make_usage_recorder
 from ood.control.apps.guarded_store import GuardedStore
 from ood.control.controller import Controller
+from ood.control.housekeeping.storage import StorageReports
 from ood.control.renames.files import FileRenamer
 from ood.control.renames.service import RenameService
 from ood.control.settings.recording import RecordingStore
@@ -68,6 +70,7 @@ class Subsystems:
     state: AppStateSubsystem
     cloning: CloneSubsystem
     moves: Moves
+    storage: StorageReports
     in_place: InPlaceUpgrade
     api: Api
     public: PublicListener
@@ -155,6 +158,15 @@ class Subsystems:
             moves=lambda: self.moves,
         )
         self.controller = controller = self.control.controller
+        self.usage = make_usage_recorder(
+            base,
+            store,
+            self.state.apps,
+            records=self.records,
+            runtime=self.runtime,
+            proxies=self.network.proxies,
+            storage=lambda: self.storage,
+        )
         self.backups = make_backups(
             base,
             store,
@@ -163,6 +175,7 @@ class Subsystems:
             records=self.records,
             runtime=self.runtime,
             member=self.machine_name,
+            usage=self.usage,
             api=lambda: self.api,
         )
         self.storage = controller.make_storage_reports(
@@ -231,6 +244,7 @@ class Subsystems:
             logs=self.records.logs,
             access=self.records.access,
             history=self.state.history,
+            usage=self.usage,
             actions=self.records.actions,
             is_member=self.cluster is not None,
             is_cloning=lambda: bool(self.records.unfinished_clones.names),

@@ -21,6 +21,7 @@ from ood.control.controller import Controller
 from ood.interfaces import IApps, IStore
 from ood.snapshots.service.app_archives import AppArchives
 from ood.traffic import histogram
+from ood.traffic.usage.recorder import UsageRecorder
 
 
 def make_backups(
@@ -32,6 +33,7 @@ def make_backups(
     records: RecordsSubsystem,
     runtime: RuntimeSubsystem,
     member: str,
+    usage: UsageRecorder,
     api: Callable[[], Api],
 ) -> Backups:
     """Create the service that backs up and restores apps.
@@ -62,6 +64,7 @@ def make_backups(
         hosted=lambda name: [login.engine for login in runtime.databases.of(name)],
         is_out=lambda: runtime.effective.is_out,
         member=member,
+        usage=usage,
         locked=controller.release_commands.restoring,
         is_locked=controller.locks.is_locked,
         latencies=lambda name: histogram.merge(

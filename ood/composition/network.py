@@ -26,6 +26,7 @@ from ood.proxy.ipc.messages import Begin
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 from ood.proxysupervisor.counts import TrafficAggregator
 from ood.proxysupervisor.helper import ForkServer
+from ood.proxysupervisor.retired_usage import RetiredUsage
 from ood.proxysupervisor.supervisor import ProxySupervisor
 from ood.proxysupervisor.supervisor import SupervisorDependencies as ProxyDependencies
 from ood.snapshots.app_secrets import AppSecrets
@@ -99,6 +100,7 @@ class NetworkSubsystem:
             kept=inheritance.kept,
         )
         self.proxies.app_ports.inherit(inheritance.app_ports)
+        self.proxies.retired_usage = RetiredUsage(inheritance.retired_usage)
         base.events.subscribe(self.proxies.caches.follow)
         base.events.subscribe(self.proxies.assets.follow)
         tls = UpstreamTlsContexts(base.clock)

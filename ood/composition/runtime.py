@@ -40,6 +40,7 @@ from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.serving_settings import ServingSettings
 from ood.procmon.upgrade import InheritedWorkers, UpgradeState
 from ood.system.command import NodeRuntime
+from ood.system.cputime import CpuMeter
 from ood.system.oomkiller import OomKiller
 from ood.system.runner import Runner
 from ood.system.sandbox.sandboxer import Sandboxer
@@ -95,6 +96,7 @@ class RuntimeSubsystem:
         self.analyzer = Analyzer(Runner(base.reactor, base.clock), base.home.apps)
         store.subscribe(self.analyzer.converge)
         self.memory = OomKiller(base.clock)
+        self.cpu = CpuMeter(inheritance.cpu_seconds)
         self.releases = ReleaseStore(
             base.reactor,
             base.clock,
@@ -106,6 +108,7 @@ class RuntimeSubsystem:
             analyzer=self.analyzer,
             in_thread=deferToThread,
             memory=self.memory,
+            cpu=self.cpu,
             run=str(base.home.run),
             databases=self.databases,
             settings=lambda: store.document.settings,
@@ -124,6 +127,7 @@ class RuntimeSubsystem:
             traffic=records.traffic,
             sandboxer=self.sandboxer,
             memory=self.memory,
+            cpu=self.cpu,
             logins=self.databases.placeholders,
             analyzer=self.analyzer,
             found_ports=lambda app, ports: controller().workers.record_ports(app, ports),  # noqa: PLW0108 - created later

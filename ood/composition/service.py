@@ -187,7 +187,7 @@ def make_service(subsystems: Subsystems) -> OodService:
             for subsystem in service
             if subsystem not in {subsystems.runtime.monitor, subsystems.network.proxies}
         ],
-        last=last[:2],
+        last=[*last[:2], partial(subsystems.usage.close, "upgrade")],
         retired=retired,
     )
 
@@ -281,6 +281,7 @@ def _converge(subsystems: Subsystems, document: Document) -> None:
     subsystems.renames.files.converge(document)
     subsystems.runtime.sandboxer.hide(document)
     subsystems.records.traffic.converge(effective)
+    subsystems.usage.converge(document.apps)
     subsystems.records.routes.converge(document)
     subsystems.public.converge(effective)
     subsystems.network.certificates.converge(
@@ -375,6 +376,7 @@ def _services(subsystems: Subsystems) -> Iterable[IService]:
         subsystems.cloning.database_mover,
         subsystems.renames,
         subsystems.storage,
+        subsystems.usage,
         subsystems.cloning.preview_queue,
         subsystems.control.audits,
         subsystems.control.updater,
@@ -390,6 +392,7 @@ def _last(
     return [
         subsystems.notifier.stopService,
         subsystems.records.access.close,
+        partial(subsystems.usage.close, "stop"),
         subsystems.network.proxies.close,
         subsystems.runtime.databases.end,
         *([subsystems.cluster.close] if subsystems.cluster is not None else []),

@@ -105,5 +105,7 @@ class InPlaceUpgrade:
             self._proxies.kept,
             store=store if store >= 0 else None,
             app_ports=app_ports,
+            retired_usage=self._proxies.retired_usage.descriptors(),
+            cpu_seconds=self._workers.recorded_cpu_seconds(),
         )
         exec_new_version(inheritance, {**os.environ, **self._systemd.environment()})

@@ -61,6 +61,7 @@ from ood.model.values.revisions import ResolvedRef, Revision
 from ood.system import environment
 from ood.system.accounts import SystemUser, find_account
 from ood.system.command import NodeRuntime
+from ood.system.cputime import CpuMeter
 from ood.system.oomkiller import OomKiller
 from ood.system.readonly import can_make_read_only
 from ood.system.runner import Runner
@@ -123,6 +124,7 @@ class ReleaseStore(TaskService):
         sandboxer: Sandboxer | None = None,
         analyzer: Analyzer | None = None,
         memory: OomKiller | None = None,
+        cpu: CpuMeter | None = None,
         inherited: Mapping[str, str] | None = None,
         in_thread: InThread = maybeDeferred,
         run: str = "",
@@ -136,6 +138,7 @@ class ReleaseStore(TaskService):
         self._settings = settings
         self._runner = Runner(reactor, clock)
         self._memory = memory or OomKiller(clock)
+        self._cpu = cpu or CpuMeter()
         self._apps = self.directory = apps
         self._rescue = rescue
         self._files = ReleaseFiles(apps)
@@ -279,7 +282,9 @@ class ReleaseStore(TaskService):
         context = await self._build_context(name, app, account, cache)
         context = context.with_variables({"npm_config_fetch_retries": "0"})
         reuse = BuildReuse(cache, account, self._in_thread, read_only=False, fresh=True)
-        return StepRunner(self._runner, context, lambda *_: None, reuse, self._memory)
+        return StepRunner(
+            self._runner, context, lambda *_: None, reuse, self._memory, cpu=self._cpu
+        )
 
     # -- versions
 
@@ -344,7 +349,7 @@ class ReleaseStore(TaskService):
         reuse = BuildReuse(
             Path(context.target), account, self._in_thread, read_only=read_only, fresh=order.fresh
         )
-        steps = StepRunner(self._runner, context, progress, reuse, self._memory)
+        steps = StepRunner(self._runner, context, progress, reuse, self._memory, cpu=self._cpu)
         situation = Situation(name=name, app=app, order=inherited.order, records=records)
         draft = Draft(
             self._deps,

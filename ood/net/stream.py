@@ -101,6 +101,7 @@ class Stream:
     :param handshake: a handshake to complete before any data is exchanged.
     :ivar sock: the socket.
     :ivar backlog: bytes accepted by :meth:`write` that the kernel has not taken yet.
+    :ivar sent: bytes that the kernel has taken.
     :ivar connecting: the connection is not established yet; writes are kept.
     :ivar broken: whether a write has failed; no callback was called for it.
     :ivar error: the socket's error, if it reported one.
@@ -124,6 +125,7 @@ class Stream:
         "closed",
         "connecting",
         "error",
+        "sent",
         "sock",
     )
 
@@ -137,6 +139,7 @@ class Stream:
     ) -> None:
         self.sock = sock
         self.backlog = 0
+        self.sent = 0
         self.connecting = connecting
         self.broken = False
         self.closed = False
@@ -208,6 +211,7 @@ class Stream:
             except OSError:
                 self.broken = True
                 return
+            self.sent += sent
             if sent == len(data):
                 return
             self._queue(memoryview(data)[sent:])
@@ -431,6 +435,7 @@ class Stream:
 
     def _sent(self, count: int) -> None:
         before, self.backlog = self.backlog, self.backlog - count
+        self.sent += count
         self.flushed()
         if self.backlog <= WRITE_LOW_BYTES < before and not self.closed:
             self.drained()

@@ -33,6 +33,7 @@ from ood.procmon.serving_settings import ServingSettings
 from ood.procmon.upgrade import InheritedWorkers
 from ood.procmon.verification.page_files import PageFileCheck
 from ood.system.command import NodeRuntime
+from ood.system.cputime import CpuMeter
 from ood.system.machine import FreeResources, KernelOomCounter, free_resources
 from ood.system.oomkiller import OomKiller
 from ood.system.resources import ResourceSampler
@@ -74,6 +75,7 @@ class MonitorContext:
     :ivar connection_shortage: returns why an app's databases lack room for twice its connections;
         empty if they have it.
     :ivar find_storage: finds out where an app with these settings and workers keeps its data.
+    :ivar cpu: adds up the CPU time of apps' processes.
     :ivar is_stopping: whether apps are being stopped because the service is.
     """
 
@@ -115,6 +117,7 @@ class MonitorContext:
     find_storage: Callable[[str, App, WorkerFiles], Awaitable[Storage]] = lambda *_: succeed(
         Storage()
     )
+    cpu: CpuMeter = field(default_factory=CpuMeter)
     is_stopping: bool = False
     rng: random.Random = field(default_factory=random.Random)
 

@@ -169,6 +169,9 @@ class ProcessMonitor(Service):
         """Return what the next version of ood needs to take over or end each worker."""
         return tuple(worker.saved() for app in self.apps.values() for worker in app.all_workers)
 
+    def recorded_cpu_seconds(self) -> dict[int, float]:
+        return self.context.cpu.recorded()
+
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
         for watcher in self._watchers:

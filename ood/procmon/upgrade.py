@@ -145,6 +145,8 @@ class UpgradeState(msgspec.Struct, frozen=True):
         directory.
     :ivar store: socket to the descriptor store, which the next version replaces by its own.
     :ivar app_ports: those of ``listening`` that are apps' own ports.
+    :ivar retired_usage: see :class:`~ood.proxysupervisor.retired_usage.RetiredUsage`.
+    :ivar cpu_seconds: the CPU time that has been recorded for each worker, by process ID.
     """
 
     workers: tuple[SavedWorker, ...] = ()
@@ -154,11 +156,14 @@ class UpgradeState(msgspec.Struct, frozen=True):
     joining: dict[str, tuple[int, int]] = {}
     store: int | None = None
     app_ports: tuple[int, ...] = ()
+    retired_usage: tuple[int, ...] = ()
+    cpu_seconds: dict[int, float] = {}
 
     def descriptors(self) -> Iterator[int]:
         """Yield all descriptors to keep open."""
         yield from self.listening
         yield from self.kept
+        yield from self.retired_usage
         if self.store is not None:
             yield self.store
         for worker in self.workers:

@@ -8,16 +8,17 @@ from fcntl import ioctl
 from termios import FIONREAD
 
 from ood.net.listen import RawSocket
-from ood.net.stream import WRITE_HIGH_BYTES, Stream
+from ood.net.stream import WRITE_HIGH_BYTES
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.minrate import ReadDeadline
+from ood.proxy.meteredstream import MeteredStream
 
 _ACKNOWLEDGED = struct.Struct("120xQ")
 """Location of the count of acknowledged bytes in the kernel's ``struct tcp_info``."""
 
 
-class ClientStream(Stream):
+class ClientStream(MeteredStream):
     """A client's connection, which is closed if the client reads too slowly.
 
     :ivar live: manages deadlines.
@@ -28,7 +29,6 @@ class ClientStream(Stream):
     __slots__ = (
         "_acknowledged",
         "_behind",
-        "_context",
         "_read_rate",
         "deadline",
         "lingering",
@@ -36,8 +36,7 @@ class ClientStream(Stream):
     )
 
     def __init__(self, context: ProxyContext, sock: RawSocket, seconds: float) -> None:
-        super().__init__(context.reactor, sock)
-        self._context = context
+        super().__init__(context, sock)
         self._behind = False
         self._read_rate: ReadDeadline | None = None
         self._acknowledged = 0

@@ -54,6 +54,11 @@ class TrafficAggregator:
             size=counts.size,
         )
 
+    def add_usage(self, used: m.Used) -> None:
+        if entry := self.traffic.find(used.app):
+            entry.requests += used.requests
+            entry.sent += used.sent
+
     def add_queue(self, proxy_number: int, use: m.QueueUse) -> None:
         self.traffic.of(use.app).queue.add(self.traffic.now(), proxy_number, use.counts)
 

@@ -42,6 +42,7 @@ from ood.proxysupervisor.helper import ForkServer
 from ood.proxysupervisor.ports import AppPorts
 from ood.proxysupervisor.probes import ProxyProbes
 from ood.proxysupervisor.processes import ProxyProcess, ProxyProcesses
+from ood.proxysupervisor.retired_usage import RetiredUsage
 from ood.proxysupervisor.rulefiles import RuleFilesWatch
 from ood.proxysupervisor.sync import ProxyStateSync
 from ood.proxysupervisor.workers import WorkerSync
@@ -97,6 +98,7 @@ class ProxySupervisor(Service):
         :meth:`retire` are collected here, and the next service passes them to its proxy processes.
         Each descriptor maps to an app's name if it carries requests that this app received for
         other hosts, or to "" if it is an idle client connection.
+    :ivar retired_usage: the usage that earlier services' proxy processes report.
     :ivar totals: returns the counts of all proxy processes since the start.
     :ivar caches: the apps' responses that proxy processes have stored.
     :ivar assets: the hashed files of the apps' releases.
@@ -127,6 +129,7 @@ class ProxySupervisor(Service):
         self._count: int | None = None
         self._retired = False
         self.kept = kept
+        self.retired_usage = RetiredUsage()
         self.totals = deps.counts.totals
         self._background = Background()
         self._processes = ProxyProcesses(reactor, clock, launch, begin, self)
@@ -206,7 +209,17 @@ class ProxySupervisor(Service):
         self.app_ports.close()
         self._probes.stop()
         self._retired = True
+        for process in self._processes:
+            process.send(m.DivertUsage(), self.retired_usage.descriptors()[1])
         self._processes.retire()
+
+    def read_retired_usage(self) -> None:
+        for used in self.retired_usage.read():
+            self._deps.counts.add_usage(used)
+
+    def report_usage(self) -> list[Deferred[None]]:
+        """Ask each proxy process to report its usage now."""
+        return [process.ask(m.ReportUsage) for process in self._processes]
 
     def listening(self) -> tuple[int, ...]:
         """Return the public listening sockets."""
@@ -421,6 +434,8 @@ class ProxySupervisor(Service):
             case m.Counted():
                 apps = tuple(one for one in message.apps if not one.app or one.app in known)
                 deps.counts.add_counts(number, msgspec.structs.replace(message, apps=apps))
+            case m.Used():
+                deps.counts.add_usage(message)
             case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
                 self._workers.record(number, message)
             case m.LocalProxySeen():

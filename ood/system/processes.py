@@ -27,6 +27,7 @@ class Process(msgspec.Struct, frozen=True):
     """The state of one process, as read from ``/proc/PID/stat``.
 
     :ivar started: the start time in ticks since boot, which reveals a reused process ID.
+    :ivar reaped_cpu_seconds: the CPU time of its ended descendants that were waited for.
     :ivar name: name of its program, or the one it has chosen; the kernel keeps 15 characters.
     """
 
@@ -39,6 +40,7 @@ class Process(msgspec.Struct, frozen=True):
     zombie: bool
     name: str = ""
     major_faults: int = 0
+    reaped_cpu_seconds: float = 0.0
 
 
 def read(pid: int) -> Process | None:
@@ -59,6 +61,7 @@ def read(pid: int) -> Process | None:
         session=int(fields[3]),
         started=int(fields[19]),
         cpu_seconds=(int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND,
+        reaped_cpu_seconds=(int(fields[13]) + int(fields[14])) / TICKS_PER_SECOND,
         memory_bytes=int(fields[21]) * PAGE_BYTES,
         major_faults=int(fields[9]),
         zombie=fields[0] in b"ZX",

@@ -44,7 +44,8 @@ class RequestTracker:
     """Times one proxied request, then adds it to the statistics and the access log.
 
     :param client: the client's address.
-    :param logged: False if another machine logs it.
+    :param logged: False if another machine logs it, or it is ood's own request.
+    :ivar payer: the app whose usage it adds to; empty unless it is logged.
     :ivar app: the app's name; empty without one.
     :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
     :ivar user: name given for the app's password.
@@ -75,6 +76,7 @@ class RequestTracker:
         "fields",
         "lacks_server",
         "part",
+        "payer",
         "queued",
         "size",
         "status",
@@ -100,6 +102,7 @@ class RequestTracker:
         self._client = client
         self._version = version
         self._logged = logged
+        self.payer = app if logged else ""
         self._open = True
         self._began: float = traffic.now()
         self._waiting_since = self._began
@@ -146,7 +149,7 @@ class RequestTracker:
     def switched(self, size: int) -> None:
         """Count a tunnel when it opens, without a duration, which says nothing about the app."""
         self.status, self.size = 101, size
-        self._entry.in_flight -= 1
+        self._leave()
         if self.via != MACHINE:
             self._entry.tally(self.via or PAGE).classes[1] += 1
             self._sample(self._traffic.now(), self.via or PAGE, 101)
@@ -163,7 +166,7 @@ class RequestTracker:
         via = QUEUE if self.queued else self.via or PAGE
         status = self.status or CLIENT_LEFT
         if status != 101:
-            entry.in_flight -= 1
+            self._leave()
             if via != MACHINE:
                 entry.tally(via).count(now, status, seconds, self.size)
                 if (status >= 500 or seconds >= SLOW_SECONDS) and not self.queued:
@@ -173,6 +176,11 @@ class RequestTracker:
                 entry.worker(self.worker).count(now, status, seconds, self.size)
         if entry.form != OFF and self._logged:
             entry.write(self._record(via, status, seconds))
+
+    def _leave(self) -> None:
+        self._entry.in_flight -= 1
+        if self._logged:
+            self._entry.requests += 1
 
     def _sample(self, now: float, via: str, status: int) -> None:
         entry, backend = self._entry, self._backend

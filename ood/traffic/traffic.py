@@ -196,6 +196,8 @@ class AppRequestStats:
     :ivar sampler: None if the app has no statistics by route.
     :ivar samples: in a proxy process, those that haven't been reported yet.
     :ivar queue: in the service, the requests that wait in proxy processes.
+    :ivar requests: visitors' requests since the last :meth:`take_usage`.
+    :ivar sent: bytes that visitors were sent since then.
     """
 
     def __init__(self, app: str, count_samples: CountSamples | None = None) -> None:
@@ -212,6 +214,14 @@ class AppRequestStats:
         self.queue = QueueStats()
         self.notable = FailingPaths()
         self.log: AccessSink | None = None
+        self.requests = 0
+        self.sent = 0
+
+    def take_usage(self) -> tuple[int, int]:
+        """Return :attr:`requests` and :attr:`sent`, and reset them."""
+        usage = self.requests, self.sent
+        self.requests = self.sent = 0
+        return usage
 
     def configure(self, form: str, log: AccessSink | None) -> None:
         self.form, self.log = form, log

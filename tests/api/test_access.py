@@ -47,7 +47,7 @@ APP = f"/apps/{SHOP}"
 FOR_VIEWERS = {
     *("get_account", "change_password", "replace_recovery_codes"),
     *("get_session", "get_version", "watch_events", "get_last_backup"),
-    *("list_apps", "list_actions", "list_problems", "list_traffic", "get_profile"),
+    *("list_apps", "list_actions", "list_problems", "list_traffic", "get_profile", "get_usage"),
     *("get_app", "get_audit", "get_history", "get_traffic", "get_routes", "read_log", "search_log"),
     *("list_builds", "list_copies", "list_deaths", "list_releases", "get_diagnostics"),
     "show_problem_progress",

@@ -53,6 +53,7 @@ FOR_VIEWERS = {
     "get_version",
     "list_actions",
     "list_traffic",
+    "get_usage",
     "list_addresses",
     "list_apps",
     "list_backups",

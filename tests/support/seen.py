@@ -39,6 +39,7 @@ from ood.traffic.routes.counts import TrafficTables
 from ood.traffic.routes.report import report_of
 from tests.support.caches import MemoryCaches
 from tests.support.cluster import Members, SharedValues
+from tests.support.usage import MeasuredServer
 
 TOKEN = "test-token-0123456789"
 BASE = "http://127.0.0.1:2016"
@@ -98,6 +99,7 @@ class SeenMachine:
         self.history = _History()
         self._directory = TemporaryDirectory(prefix="ood-seen-")
         self.actions = ActionLog(Path(self._directory.name) / "actions.sqlite")
+        self.usage = MeasuredServer(Path(self._directory.name) / "usage", "2027-01-05", "shop")
         self.troubles: list[Trouble] = []
         self.problems = ProblemService(
             Path(self._directory.name) / "problems.json", clock, self.events
@@ -113,6 +115,7 @@ class SeenMachine:
             clock=clock,
             history=self.history,
             actions=self.actions,
+            usage_recorder=self.usage.recorder,
             problems=self.problems,
         )
         self.home = home

@@ -28,8 +28,9 @@ VERBATIM = frozenset(
     {"line", "log", "stack", "found", "config", "value", "commit", "previewBranch"}
     | {"route", "diagnoses", "errors", "profile", "cpuprofile"}
     | {"stdout", "stderr", "files", "content"}
+    | {"month", "months", "day", "csv"}
 )
-"""Keys with an app's own output, code, files or settings."""
+"""Keys with an app's own output, code, files, settings or usage."""
 FIXED_WORDS = frozenset(
     {"code", "kind", "type", "state", "outcome", "via", "stream", "name", "condition"}
 )

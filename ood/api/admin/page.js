@@ -8,7 +8,7 @@ import { overview } from "./js/overview.js";
 import { provideRemedyButtons } from "./js/remedies.js";
 import { empty, errorText, field, toast } from "./js/ui.js";
 
-const NAV = [["", "Apps"], ["machines", "Cluster"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["events", "History"], ["users", "Users"],
+const NAV = [["", "Apps"], ["machines", "Cluster"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["usage", "Usage"], ["events", "History"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
 const VIEWS = {
   "": overview,
@@ -21,13 +21,14 @@ const VIEWS = {
   users: lazy("./users.js", "usersView"),
   notifications: lazy("./notifications.js", "notificationsView"),
   mail: lazy("./mail.js", "mailView"),
+  usage: lazy("./usage.js", "usageView"),
   events: lazy("./events.js", "eventsView"),
   settings: lazy("./tab-settings.js", "serviceSettings"),
   changes: lazy("./settings-history.js", "serverChanges"),
   about: lazy("./about.js", "aboutView"),
   add: lazy("./add.js", "addView"),
 };
-const LIMITED_VIEWS = ["", "apps", "events", "account"];
+const LIMITED_VIEWS = ["", "apps", "usage", "events", "account"];
 const ADMIN_VIEWS = ["add", "users", "settings", "changes", "notifications", "mail"];
 const mayOpen = (name) => (rights.isLimited ? LIMITED_VIEWS.includes(name) : rights.isAdmin || !ADMIN_VIEWS.includes(name));
 const LOGIN_ERRORS = {

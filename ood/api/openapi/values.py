@@ -55,6 +55,7 @@ from ood.model.monitoring.profiles import LatestProfile, RecordedProfile
 from ood.model.monitoring.resources import MachineUsage
 from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic
+from ood.model.monitoring.usage import UsageReport
 from ood.model.security.incidents import DismissedAlerts, RotationResult
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.security.vulnerabilities import AuditReport
@@ -139,6 +140,7 @@ def struct_schemas() -> Schema:
             RestorePlan,
             AppTraffic,
             RouteTraffic,
+            UsageReport,
             ServerExport,
             ServerPlan,
             SettingsChange,

@@ -30,11 +30,13 @@ from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.ssh_keys import SshKeyHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
+from ood.api.operations.usage import UsageHandlers
 from ood.api.operations.variables import VariableHandlers
 from ood.api.operations.web_interface import WebInterfaceHandlers
 
 GROUPS = (
     MonitoringHandlers,
+    UsageHandlers,
     ProblemHandlers,
     DiagnosticsHandlers,
     AppHandlers,

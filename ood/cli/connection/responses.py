@@ -620,6 +620,42 @@ if TYPE_CHECKING:
         text: str
         machine: NotRequired[str]
 
+    class UsageReport(TypedDict):
+        month: str
+        months: list[str]
+        complete: bool
+        notes: list[str]
+        apps: list[AppUsage]
+        csv: str | None
+
+    class AppUsage(TypedDict):
+        requests: int
+        bytesSent: int
+        cpuSeconds: float
+        memoryBytes: int
+        diskBytes: int | None
+        filesBytes: int | None
+        databasesBytes: int | None
+        snapshotsBytes: int | None
+        servedPercent: float | None
+        app: str
+        deleted: str | None
+        unrecordedSeconds: int
+        complete: bool
+        days: list[DayUsage]
+
+    class DayUsage(TypedDict):
+        requests: int
+        bytesSent: int
+        cpuSeconds: float
+        memoryBytes: int
+        diskBytes: int | None
+        filesBytes: int | None
+        databasesBytes: int | None
+        snapshotsBytes: int | None
+        servedPercent: float | None
+        day: str
+
     class ProblemList(TypedDict):
         problems: list[Problem]
         ended: list[Problem]

@@ -59,6 +59,10 @@ def read_log(app: str) -> Request[responses.Log]:
     return Request("GET", app_path(app, "log"))
 
 
+def get_usage() -> Request[responses.UsageReport]:
+    return Request("GET", "/usage")
+
+
 def list_problems() -> Request[responses.ProblemList]:
     return Request("GET", "/problems")
 

@@ -45,6 +45,7 @@ from ood.snapshots.service.app_snapshots import AppSnapshots
 from ood.system.processtree import POLL_SECONDS
 from ood.traffic.access import AccessLogs
 from ood.traffic.history import TrafficHistory
+from ood.traffic.usage.recorder import UsageRecorder
 
 
 @implementer(IRenames)
@@ -72,6 +73,7 @@ class RenameService(TaskService):
     logs: ILogs
     access: AccessLogs
     history: TrafficHistory
+    usage: UsageRecorder
     actions: ActionLog
     is_member: bool
     is_cloning: Callable[[], bool]
@@ -173,6 +175,7 @@ class RenameService(TaskService):
             await self.snapshots.suspend(old)
             await self.data.rename(old, new)
             await self.history.flush()
+            await self.usage.wait_for_reports()
             await self.access.close()
             await self.store.update(commit)
         finally:

@@ -38,6 +38,7 @@ from ood.detect.directory import DiskFiles
 from ood.errors import MissingProgramError, ReleaseError, Remedy
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
+from ood.system.cputime import CpuMeter
 from ood.system.machine import KernelOomCounter
 from ood.system.oomkiller import ADD_MEMORY, MemoryConsumer, OomKiller
 from ood.system.processtree import ProcessTree
@@ -141,7 +142,10 @@ class StepRunner:
         progress: Progress,
         reuse: BuildReuse,
         memory: OomKiller,
+        *,
+        cpu: CpuMeter,
     ) -> None:
+        self._cpu = cpu
         self._memory = memory
         self.runner = runner
         self.context = context
@@ -378,6 +382,7 @@ class StepRunner:
 
         def on_start(pid: int) -> None:
             app, tree = self.context.env["OOD_APP"], ProcessTree(self.runner.clock, pid)
+            self._cpu.watch(app, pid)
             # Unlike a build, a migration can't simply be repeated, so it doesn't go first.
             started.append(MemoryConsumer(app, tree, is_build=not self.has_migrated))
             self._memory.consumers.update(started)

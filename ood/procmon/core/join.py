@@ -107,14 +107,20 @@ class RouteStats(msgspec.Struct, frozen=True, rename="camel"):
     :ivar status: responses by the first digit of their status, from 1; upgrades count as 1.
     :ivar buckets: responses by duration; see :mod:`ood.traffic.histogram`.
     :ivar ms: sum of durations in milliseconds.
-    :ivar bytes: size of the responses, including their heads.
+    :ivar bytes: all that was sent, including heads, WebSockets and unfinished responses.
+    :ivar streams: HTTP/2 requests, which are in no other counter.
     """
 
     status: StatusCounts = msgspec.field(default_factory=lambda: [0] * 5)
     buckets: Buckets = msgspec.field(default_factory=lambda: [0] * BUCKETS)
     ms: Milliseconds = 0
     bytes: Count = 0
+    streams: Count = 0
     in_flight: Count = 0
+
+
+class ReportNow(msgspec.Struct, tag="stats.report"):
+    """Asks a process to send its :class:`ProcessStats` before it replies."""
 
 
 class ProcessStats(msgspec.Struct, frozen=True, rename="camel"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -18,7 +19,7 @@ from ood.net.handoffmessages import InvalidMessageError, check_protocol
 from ood.net.messagecost import MessageCost
 from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
-from ood.procmon.endpoints.calls import PreloadCalls
+from ood.procmon.endpoints.calls import NoReplyError, PreloadCalls
 from ood.procmon.endpoints.listening_servers import is_loopback_host
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
 from ood.procmon.upgrade import UNKNOWN, ListeningServer, SavedEndpoint
@@ -120,6 +121,11 @@ class JoinedEndpoint(HandoffEndpoint):
         """Ask for the time since the last visitor, and for any background work."""
         self.work = None
         self._send(join.encode_work(database_ports))
+
+    async def report_now(self, seconds: float) -> None:
+        """Wait until its statistics are up to date, unless it is blocked for ``seconds``."""
+        with suppress(NoReplyError):
+            await self.calls.call(join.ReportNow(), seconds, len(b"null"))
 
     def request_channel(self, number: int, callback: ChannelCallback) -> None:
         """Ask the process for another socket, on which a proxy process can hand off connections.

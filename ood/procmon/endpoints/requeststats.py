@@ -17,6 +17,8 @@ SAMPLES_MAX, SAMPLES_SECONDS = 15_000, 10.0
 """Samples of one process in a period: more than the preload module's budgets allow."""
 COUNTS_MAX = 10_000_000
 """Maximum increase of a counter in one message: the sums of all apps must fit into 64 bits."""
+BYTES_MAX = 1 << 38
+"""The same for bytes."""
 
 
 class ProcessRequestStats:
@@ -47,10 +49,16 @@ class ProcessRequestStats:
         _add(handed, stats.handed, last.handed, now)
         _add(self.tally, stats.handed, last.handed, now)
         _add(self.tally, stats.piped, last.piped, now)
+        self._count_usage(stats.handed, last.handed)
         handed.in_flight += stats.handed.in_flight - last.handed.in_flight
         for path, status, times in stats.failed:
             target = path.encode("latin-1", "replace")
             self._traffic.count_notable(target, status, min(times, COUNTS_MAX))
+
+    def _count_usage(self, new: join.RouteStats, old: join.RouteStats) -> None:
+        requests = _increases((*new.status, new.streams), (*old.status, old.streams))
+        self._traffic.requests += sum(requests)
+        self._traffic.sent += min(max(new.bytes - old.bytes, 0), BYTES_MAX)
 
     def count_samples(self, batch: join.SampleBatch, now: float) -> None:
         """Count requests by route, up to a limit."""
@@ -106,8 +114,8 @@ def _add(tally: RequestCounts, new: join.RouteStats, old: join.RouteStats, now: 
     """Add the difference between ``new`` and ``old`` to ``tally``; the values may be invalid."""
     buckets = _increases(new.buckets, old.buckets)
     classes = _increases(new.status, old.status)
-    if any(classes):
-        seconds, size = max(new.ms - old.ms, 0) / 1000, max(new.bytes - old.bytes, 0)
+    seconds, size = max(new.ms - old.ms, 0) / 1000, max(new.bytes - old.bytes, 0)
+    if size or any(classes):
         tally.add(now, (0, *classes), buckets, seconds=seconds, size=size)
 
 

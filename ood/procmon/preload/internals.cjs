@@ -51,6 +51,14 @@ function isHttp2(server) {
   return typeof server.updateSettings === 'function';
 }
 
+let socketKey;
+
+/** Return an HTTP/2 session's socket; `session.socket` is a proxy that forbids most uses. */
+function socketOf(session) {
+  if (socketKey === undefined) socketKey = Object.getOwnPropertySymbols(session).find(({ description }) => /^k?socket$/i.test(description));
+  return session[socketKey];
+}
+
 const listKeys = new WeakMap();
 
 /** Return the list of a server's HTTP/1 parsers that Node keeps, or null if it has none. */
@@ -74,4 +82,4 @@ function* httpSockets(servers, which = 'all') {
   }
 }
 
-module.exports = { httpSockets, isHttp2, load, parsersOf };
+module.exports = { httpSockets, isHttp2, socketOf, load, parsersOf };

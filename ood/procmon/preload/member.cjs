@@ -41,6 +41,7 @@ class Member {
     this.hello(this.join);
     this.flight = new FlightRecorder(servers, this.requests, env);
     this.stats = new Stats(this.join, this.requests, servers, this.flight);
+    process.once('exit', guarded(() => this.stats.report()));
     this.uploads = new Uploads(this.requests);
     this.access = null;
     this.samples = null;

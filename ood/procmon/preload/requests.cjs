@@ -8,8 +8,9 @@ const { ANYONE, PROXY, ownerOf, isLocal, isTransparent, hasProxyHeaders, setPeer
 const { correctRedirects } = require('./redirects.cjs');
 const { FREEZE_MILLISECONDS, Failures, Meter } = require('./stats.cjs');
 const { isOwn } = require('./ownports.cjs');
+const { SentBytes } = require('./sent.cjs');
 const { Sessions } = require('./sessions.cjs');
-const { httpSockets, isHttp2 } = require('./internals.cjs');
+const { httpSockets, isHttp2, socketOf } = require('./internals.cjs');
 const { guarded } = require('./guarded.cjs');
 
 const { performance } = globalThis;
@@ -52,7 +53,7 @@ const SLOW_MILLISECONDS = 2000;
 const MISDIRECTED = 'HTTP/1.1 421 Misdirected Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
 
 /** The methods that only observe. Their exceptions reach neither the request nor the app. */
-const OBSERVERS = ['count', 'begin', 'beginUpgraded', 'unparsed', 'done', 'closed'];
+const OBSERVERS = ['count', 'begin', 'beginUpgraded', 'unparsed', 'done', 'closed', 'countStream'];
 const noop = () => {};
 
 class Requests {
@@ -65,6 +66,7 @@ class Requests {
     this.inFlight = 0;
     this.handed = new Meter(); // requests on clients' own connections
     this.piped = new Meter(); // requests on pipes, which ood counts too
+    this.sent = new SentBytes(isRelaying);
     this.failures = new Failures(); // of `handed`
     this.lateResponses = []; // those that took as long as a freeze, and have ended since `now`
     this.sessions = new Sessions();
@@ -132,10 +134,19 @@ class Requests {
     const requests = this;
     const { emit } = server;
     server.emit = function emitChecked(event, first, second, third, fourth) {
+      if (event === 'stream') requests.countStream(first);
       const admitted = event === 'stream' ? requests.admitsStream(first, second, fourth)
         : !(first instanceof http.IncomingMessage) || requests.admits(event, first, second, third);
       return admitted ? emit.apply(this, arguments) : true;
     };
+  }
+
+  /** Count an HTTP/2 request on a client's own connection. */
+  countStream(stream) {
+    const socket = socketOf(stream.session);
+    if (!this.fromOod(socket) || this.trusts(socket)) return;
+    this.sent.watch(socket, this.handed);
+    this.handed.streams++;
   }
 
   admitsStream(stream, headers, raw) {
@@ -261,6 +272,7 @@ class Requests {
       return true;
     }
     this.counts.misdirected++;
+    this.sent.forget(socket);
     if (event === 'upgrade' && this.misrouted.canRelay(socket)) this.misrouted.tunnel(request, socket, head);
     else socket.on('error', noop).end(MISDIRECTED); // Node has removed its own listener
     return false;
@@ -320,6 +332,7 @@ class Requests {
     socket[kFirst] = this.now;
     socket[kMeter] = this.meterOf(socket);
     socket[kWritten] = 0;
+    this.sent.watch(socket, socket[kMeter]);
     socket.once('close', () => this.closed(socket));
   }
 
@@ -348,6 +361,7 @@ class Requests {
   beginUpgraded(request, socket) {
     const meter = this.meterOf(socket);
     meter.status[0]++;
+    this.sent.watch(socket, meter);
     if (this.samples !== null && meter === this.handed) this.samples.beginUpgrade(request, socket, hasClientLeft);
     if (this.access === null || meter !== this.handed) return;
     const began = performance.now();
@@ -374,7 +388,7 @@ class Requests {
     if (!socket.writable || socket._httpMessage || !this.fromOod(socket)) return;
     this.counts.requests++;
     this.counts.s4++;
-    this.meterOf(socket).count(BAD_REQUEST, 0, 0);
+    this.meterOf(socket).count(BAD_REQUEST, 0);
   }
 
   /** Count a response whose connection closed early. */
@@ -416,11 +430,12 @@ class Requests {
     const written = socket.bytesWritten;
     const bytes = written > socket[kWritten] ? written - socket[kWritten] : 0;
     socket[kWritten] = written;
+    this.sent.count(socket, began === undefined);
     if (began === undefined) return; // misrouted
     const now = performance.now();
     const ms = now - began;
     if (this.samples !== null) this.samples.end(response, response[kTarget], status, began, now);
-    socket[kMeter].count(status, ms, bytes);
+    socket[kMeter].count(status, ms);
     if (this.backlog !== null && socket[kMeter] === this.handed) this.backlog.answered(response, socket, began, now);
     if (status >= 500 || ms >= FREEZE_MILLISECONDS) this.measureNotable(response, socket, status, ms);
     this.sessions.record(response);
@@ -465,6 +480,11 @@ class Requests {
       if (key === 'x-ood-peer' && this.trusts(socket)) setPeer(socket, value);
     }
   }
+}
+
+/** Whether a socket's current response is to a misrouted request. */
+function isRelaying({ _httpMessage: response }) {
+  return Boolean(response) && response[kCounted] === true && response[kBegan] === undefined;
 }
 
 /** Whether the client has closed or reset a closed connection, or sent what isn't HTTP. */

@@ -27,23 +27,23 @@ class Meter {
     this.status = [0, 0, 0, 0, 0]; // 1xx to 5xx
     this.buckets = new Array(BOUNDS.length + 1).fill(0);
     this.ms = 0;
-    this.bytes = 0;
+    this.bytes = 0; // see sent.cjs
+    this.streams = 0; // HTTP/2 requests, which are in no other counter
     this.inFlight = 0;
   }
 
-  /** `ms` is the time from the request's head to the response's end; `bytes` includes the headers. */
-  count(status, ms, bytes) {
+  /** `ms` is the time from the request's head to the response's end. */
+  count(status, ms) {
     this.status[status < 200 ? 0 : status < 300 ? 1 : status < 400 ? 2 : status < 500 ? 3 : 4]++;
     let index = 0;
     while (index < BOUNDS.length && ms > BOUNDS[index]) index++;
     this.buckets[index]++;
     this.ms += ms;
-    this.bytes += bytes;
   }
 
   numbers() {
-    const { status, buckets, bytes, inFlight } = this;
-    return { status, buckets, ms: Math.round(this.ms), bytes, inFlight };
+    const { status, buckets, bytes, streams, inFlight } = this;
+    return { status, buckets, ms: Math.round(this.ms), bytes, streams, inFlight };
   }
 }
 
@@ -108,6 +108,7 @@ class Stats {
 
   report() {
     if (this.requests.idle !== null) this.requests.idle.sample();
+    this.requests.sent.countAll();
     const numbers = this.numbers();
     const text = JSON.stringify(numbers);
     this.unsent++;
@@ -146,4 +147,7 @@ class Stats {
   }
 }
 
-module.exports = { FREEZE_MILLISECONDS, Failures, Meter, Stats };
+/** Answer ood's request for the counts up to now. */
+const report = (_, member) => member.stats.report();
+
+module.exports = { FREEZE_MILLISECONDS, Failures, Meter, Stats, report };

@@ -339,6 +339,7 @@ class Launcher:
                 on_failure.callback(group.remove)
             pid = spawn(reactor, root, resolved, env, ipc, stdin=stdin, streams=streams)
             on_failure.pop_all()
+        self.app.context.cpu.watch(self.app.name, pid)
         if group is not None and resolved.group is None:
             group.add_process(pid)
         return pid, group
@@ -476,6 +477,7 @@ class Launcher:
         group = self._make_group(saved)
         root = RootProcess(context.clock)
         AdoptedProcess(context.reactor, root, saved.pid, saved.outputs, saved.began)
+        context.cpu.watch(self.app.name, saved.pid, adopted=True)
         worker = self._add(saved, root, group, reports, owner)
         if group is not None and not group.members():  # an older ood has started it
             for process in worker.tree.alive():

@@ -438,6 +438,7 @@ class Worker:
             self.app.data_files.refresh()
             hung, kill = self.evidence.hung, self.files.is_outdated
             self._reported |= kill
+            self.app.context.cpu.read(self.pid)
             await terminate_worker(self.app, self.root, self.tree, hung=hung, kill=kill)
             if self.tree.timed_out and not self._has_died and not kill:
                 self._report_kill()

@@ -51,6 +51,7 @@ class RepeatedResponse:
     """A cached response, serialised so that it can be resent to an identical request.
 
     :ivar request: what :class:`~ood.proxy.core.forward.HeadCache` returns for the same bytes.
+    :ivar app: the app whose response it is.
     :ivar port: the local port of the request.
     :ivar local: its Host is only for clients on this machine.
     :ivar entry: the stored response; the answer is valid as long as it is stored.
@@ -59,12 +60,13 @@ class RepeatedResponse:
     :ivar hits: number of times it was repeated.
     """
 
-    __slots__ = ("body", "data", "entry", "fields", "hits", "local", "port", "request")
+    __slots__ = ("app", "body", "data", "entry", "fields", "hits", "local", "port", "request")
 
     def __init__(
         self, request: Request, port: int, entry: CacheEntry, fields: Sequence[Field], head: bytes
     ) -> None:
         self.request = request
+        self.app = entry.stored.app
         self.port = port
         self.local = False
         self.entry = entry
@@ -160,8 +162,9 @@ class RepeatedResponses:
         classes, buckets = [0] * CLASSES, [0] * histogram.BUCKETS
         classes[min(stored.status // 100, CLASSES - 1)] = buckets[0] = hits
         traffic = self._traffic
-        tally, size = traffic.of(stored.app).tally(CACHE), hits * len(stored.body)
-        tally.add(traffic.now(), classes, buckets, seconds=0.0, size=size)
+        entry, size = traffic.of(stored.app), hits * len(stored.body)
+        entry.tally(CACHE).add(traffic.now(), classes, buckets, seconds=0.0, size=size)
+        entry.requests += hits
 
 
 def _key_of(request: Request) -> _Key:

@@ -22,6 +22,18 @@ def _uint24(data: bytes, at: int) -> int:
     return data[at] << 16 | data[at + 1] << 8 | data[at + 2]
 
 
+def bytes_by_stream(frames: bytes) -> dict[int, int]:
+    """Return the size of each stream's frames, with their headers."""
+    sizes: dict[int, int] = {}
+    at = 0
+    while at + HEAD_BYTES <= len(frames):
+        number = (frames[at + 5] & 0x7F) << 24 | _uint24(frames, at + 6)
+        size = HEAD_BYTES + _uint24(frames, at)
+        sizes[number] = sizes.get(number, 0) + size
+        at += size
+    return sizes
+
+
 class FrameReader:
     """Scans HTTP/2 frame headers for protocol errors that the library ignores.
 

@@ -109,8 +109,9 @@ class ClientConnection(ClientStream):
         self.handler = exchange = Exchange(self._context, self, routed)
         exchange.resume_sent(upstream)
 
-    def send_last(self, data: bytes) -> None:
-        """Send the rest of a fast-path response, then close."""
+    def send_last(self, app: str, data: bytes) -> None:
+        """Send the rest of an app's fast-path response, then close."""
+        self.charge(app)
         self.write(data, last=True)
         self._end(unread=False)
 
@@ -142,6 +143,7 @@ class ClientConnection(ClientStream):
         request, stats = self.request, self.stats
         assert request is not None and stats is not None
         stats.responded(response.status, len(data), response.fields)
+        self.charge(stats.payer)
         self._context.counters.statuses[response.status] += 1
         # A client that has already sent its next request gets a response to that, too.
         last = self._context.draining and not self.input
@@ -202,6 +204,7 @@ class ClientConnection(ClientStream):
         )
         self._context.counters.statuses[page.status] += 1
         if self.stats is not None:
+            self.charge(self.stats.payer)
             self.stats.via = PAGE
             self.stats.responded(page.status, len(data) - data.find(b"\r\n\r\n") - 4)
         self._finish_request()
@@ -249,6 +252,7 @@ class ClientConnection(ClientStream):
         self._body = new_body(UNTIL_CLOSE)
         self._context.counters.statuses[101] += 1
         if self.stats is not None:
+            self.charge(self.stats.payer)
             self.stats.switched(len(data))
         self.write(forward.interim_head(response) + data)
 
@@ -467,6 +471,7 @@ class ClientConnection(ClientStream):
         if repeated.by_request:
             cached = repeated.find(request, self._entry, self._peer.address)
             if cached is not None:
+                self.charge(cached.app)
                 self._repeat(cached.data, request)
                 return
         self._open(request)

@@ -75,12 +75,14 @@ def _repeat(context: ProxyContext, incoming: UnreadConnection, request: Request)
         return False
     cached = context.repeated.find(request, incoming.entry, incoming.address[0])
     if cached is not None:
-        _send_last(context, incoming, request.end, cached.data)
+        _send_last(context, incoming, request.end, cached.app, cached.data)
     return cached is not None
 
 
-def _send_last(context: ProxyContext, incoming: UnreadConnection, end: int, data: bytes) -> None:
-    """Send a client its answer and close; unread bytes would turn that into a reset.
+def _send_last(
+    context: ProxyContext, incoming: UnreadConnection, end: int, app: str, data: bytes
+) -> None:
+    """Send a client an app's answer and close; unread bytes would turn that into a reset.
 
     :param end: length of its request, which is still unread.
     """
@@ -91,11 +93,13 @@ def _send_last(context: ProxyContext, incoming: UnreadConnection, end: int, data
     except BlockingIOError:
         taken = 0
     except OSError:
-        taken = len(data)  # the client has disconnected
+        sock.close()  # the client has disconnected
+        return
+    context.traffic.of(app).sent += taken
     if taken == len(data):
         sock.close()
     else:
-        ClientConnection(context, incoming).send_last(data[taken:])
+        ClientConnection(context, incoming).send_last(app, data[taken:])
 
 
 class FastPath:
@@ -188,7 +192,7 @@ class FastPath:
             upstream.drop()
         fields = context.heads.response_fields(response)
         head = forward.response_head(response, chunked=False, close=True, fields=fields)
-        _send_last(context, self._incoming, self._request.end, head + body)
+        _send_last(context, self._incoming, self._request.end, stats.payer, head + body)
         context.counters.statuses[response.status] += 1
         if response.status >= 400:
             stats.refused(response.fields, body)

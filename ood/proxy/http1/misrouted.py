@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Final
 
 from ood.net.returned import Visitor, receive_visitor
 from ood.proxy.context import ProxyContext
@@ -14,6 +15,8 @@ from ood.proxy.listener import EntryPoint, UnreadConnection
 
 SOCKET_MARKER = b"\0"
 """The byte that carries the visitor's socket; no request begins with it."""
+RELAY_BYTES: Final = len(b"Connection: keep-alive\r\nKeep-Alive: timeout=5\r\n")
+"""Size of the headers that Node adds to each response that it relays."""
 
 
 EntryOf = Callable[[int], EntryPoint]
@@ -37,6 +40,10 @@ class MisroutedStream(ClientConnection):
         super().__init__(context, UnreadConnection(sock, (NO_ADDRESS, 0), entry))
         self._entry_of = entry_of
         self._started = False
+
+    def charge(self, app: str) -> None:
+        super().charge(app)
+        self._context.traffic.of(app).sent += RELAY_BYTES
 
     def doRead(self) -> None:
         """Read data; the first read only receives the visitor's socket."""

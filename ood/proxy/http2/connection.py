@@ -15,7 +15,7 @@ from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.h2 import StreamError
-from ood.proxy.core.h2frames import FrameReader
+from ood.proxy.core.h2frames import FrameReader, bytes_by_stream
 from ood.proxy.core.heads import Request
 from ood.proxy.core.minrate import BODY_CREDIT, HEAD_CREDIT_BYTES, FrameFloodLimit, ReadDeadline
 from ood.proxy.handle import handle_request
@@ -62,6 +62,7 @@ class Http2Connection(ClientStream):
         "_entry",
         "_frames",
         "_in_transit",
+        "_is_shared",
         "_repeated",
         "_repeated_bytes",
         "_resets",
@@ -92,6 +93,7 @@ class Http2Connection(ClientStream):
         self._buffered = 0
         self._frames = FrameReader()
         self._in_transit = 0  # size of data for streams that no longer exist
+        self._is_shared = False  # whether it has carried responses of several apps
         self.has_pending_body = False
         self._resets = 0.0
         self._resets_at = context.live.now
@@ -123,6 +125,13 @@ class Http2Connection(ClientStream):
         """Write queued data, and watch ``stream`` until all of it is sent."""
         self._waiting[stream.number] = stream
         self.schedule()
+
+    def responds_for(self, app: str) -> None:
+        """Note whose response begins. The first app pays for all but the other apps' frames."""
+        if not self.payer:
+            self.payer = app
+        elif app != self.payer:
+            self._is_shared = True
 
     def consumed(self, stream: int, amount: int) -> None:
         """Enlarge a stream's window."""
@@ -224,6 +233,8 @@ class Http2Connection(ClientStream):
             return
         data, events = self.session.take()
         if data:
+            if self._is_shared:
+                self._charge_other_apps(data)
             self.write(data)
         self._handle_events(events)
         if self.broken:
@@ -234,6 +245,15 @@ class Http2Connection(ClientStream):
         for stream in list(self._waiting.values()):
             if not stream.flushed():
                 self._waiting.pop(stream.number, None)
+
+    def _charge_other_apps(self, frames: bytes) -> None:
+        """Count frames for their own apps: browsers use one connection for several hosts."""
+        for number, size in bytes_by_stream(frames).items():
+            stream, cached = self._streams.get(number), self._repeated.get(number)
+            app = stream.payer if stream is not None else cached.app if cached is not None else ""
+            if app and app != self.payer:
+                self.context.traffic.of(app).sent += size
+                self._counted += size
 
     # The session's events.
 
@@ -275,6 +295,7 @@ class Http2Connection(ClientStream):
         if cached is None:
             return False
         body = cached.body
+        self.responds_for(cached.app)
         self._repeated[number] = cached
         self._repeated_bytes += len(body)
         self.session.respond(number, cached.fields, ended=not body)
@@ -287,7 +308,7 @@ class Http2Connection(ClientStream):
         while self._repeated:
             number, cached = self._repeated.popitem()
             stream = self._stream(number, cached.request, ended=True)
-            stream.unsent = len(cached.body)
+            stream.payer, stream.unsent = cached.app, len(cached.body)
             if stream.flushed():
                 self._waiting[number] = stream
         self._repeated_bytes = 0

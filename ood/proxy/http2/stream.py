@@ -43,6 +43,7 @@ class Http2Stream:
 
     :ivar body_ended: the client sends no more on it.
     :ivar handler: serves the request; None once it has ended.
+    :ivar payer: the app whose usage its frames add to; empty until it responds.
     :ivar unsent: size of its data that waits for the client's window.
     :ivar read_rate: the client's reading rate.
     :ivar deadline: when :meth:`expired` is called.
@@ -62,6 +63,7 @@ class Http2Stream:
         "deadline",
         "handler",
         "number",
+        "payer",
         "peer",
         "read_rate",
         "stats",
@@ -75,6 +77,7 @@ class Http2Stream:
         self.stats: RequestTracker | None = None
         self.peer = connection.peer
         self.number = number
+        self.payer = ""
         self.unsent = 0
         self.read_rate = ReadDeadline(connection.live.now)
         self.deadline = connection.live.now + limits.BODY_IDLE_SECONDS
@@ -170,6 +173,9 @@ class Http2Stream:
 
     def _respond(self, fields: Sequence[Field], *, ended: bool) -> None:
         self._ended |= ended
+        if self.stats is not None:
+            self.payer = self.stats.payer
+            self._connection.responds_for(self.payer)
         self._connection.session.respond(self.number, fields, ended=ended)
         self._connection.schedule()
 

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
 
+import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import PeriodicCall
 from ood.proxy.ipc import messages as m
 from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.traffic.records import WRITERS, RequestRecord
-from ood.traffic.traffic import RequestCounts, Traffic
+from ood.traffic.traffic import AppRequestStats, RequestCounts, Traffic
 
 REPORT_SECONDS = 0.1
 """Maximum delay of reports to the service: a message for each request would cost more than some
@@ -60,6 +62,7 @@ class TrafficReporter:
 
     :param on_report: called with each report, so that other subsystems can send theirs.
     :ivar traffic: where the proxy process counts its requests.
+    :ivar successor: during an upgrade, takes the reports of usage for the next service.
     """
 
     def __init__(
@@ -76,7 +79,8 @@ class TrafficReporter:
         self._in_flight: dict[str, int] = {}
         self._last = m.ProxyTotals()
         self._last_at = 0.0
-        self._timer = PeriodicCall(clock, REPORT_SECONDS, self._report)
+        self._timer = PeriodicCall(clock, REPORT_SECONDS, self.report)
+        self.successor: socket.socket | None = None
         self.traffic = Traffic(clock, lambda app: AccessLogBuffer(app, self._due))
 
     def start(self) -> None:
@@ -85,9 +89,9 @@ class TrafficReporter:
     def stop(self) -> None:
         """Report remaining counts, and stop."""
         self._timer.stop()
-        self._report()
+        self.report()
 
-    def _report(self) -> None:
+    def report(self) -> None:
         for log in self._due:
             self._send(log.take())
         self._due.clear()
@@ -109,10 +113,24 @@ class TrafficReporter:
                 found.append(m.AppCounts(name, entry.in_flight, by_via, workers, failing, samples))
                 entry.tallies, entry.workers, entry.samples = {}, {}, []
             self._in_flight[name] = entry.in_flight
-            if not entry.in_flight:
+            if self._report_usage(entry) and not entry.in_flight:
                 del self._in_flight[name]
                 self.traffic.touched.remove(name)
         return tuple(found)
+
+    def _report_usage(self, entry: AppRequestStats) -> bool:
+        """Return False if the usage has to wait for the next report."""
+        if entry.app and (entry.requests or entry.sent):
+            used = m.Used(entry.app, entry.requests, entry.sent)
+            if self.successor is None:
+                self._send(used)
+            else:
+                try:
+                    self.successor.send(msgspec.msgpack.encode(used), socket.MSG_DONTWAIT)
+                except OSError:
+                    return False
+        entry.take_usage()
+        return True
 
 
 def _counts(counts: RequestCounts) -> m.ResponseCounts:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import reduce
 from operator import or_
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -17,6 +17,9 @@ from ood.model.status import AppStatus
 from ood.proxy.ipc.state import Update
 from ood.traffic.queues import QueueCounts
 from ood.traffic.routes.samples import RequestSample
+
+USED_MAX = 1 << 44
+"""More requests or bytes than one report can have; a month's sums must fit into 64 bits."""
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False):
@@ -107,6 +110,19 @@ class Ping(_Order, frozen=True):
     """
 
     number: int
+
+
+class ReportUsage(_Order, frozen=True):
+    """Asks a proxy process for its :class:`Used` up to now, followed by :class:`Done`.
+
+    :ivar number: the request ID, which the reply repeats.
+    """
+
+    number: int
+
+
+class DivertUsage(_Order, frozen=True):
+    """Comes with a socket for all further :class:`Used`, which the next service reads."""
 
 
 class Pause(_Order, frozen=True):
@@ -338,6 +354,14 @@ class Counted(FromProxy, frozen=True):
 
     totals: ProxyTotals
     apps: tuple[AppCounts, ...] = ()
+
+
+class Used(FromProxy, frozen=True):
+    """The requests of an app's visitors, and the bytes sent to them, since the last report."""
+
+    app: str
+    requests: Annotated[int, msgspec.Meta(ge=0, le=USED_MAX)]
+    sent: Annotated[int, msgspec.Meta(ge=0, le=USED_MAX)]
 
 
 class BacklogFound(FromProxy, frozen=True):

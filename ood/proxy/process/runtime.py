@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from ood.common.background import Background
+from ood.common.clock import PeriodicCall
 from ood.errors import OodError
 from ood.model.document import Document, Settings
 from ood.net.closing import as_untrusted
@@ -25,9 +26,13 @@ from ood.proxy.ipc.counts import TrafficReporter, totals_of
 from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.ipc.state import MACHINES, ProxyState, Update
 from ood.proxy.ipc.workers import WorkerPools
+from ood.proxy.meteredstream import count_sent
 from ood.proxy.pushes import PushForwarder
 from ood.proxy.queueing.shared_limit import LimitTable
 from ood.proxy.reverseproxy import ReverseProxy
+
+COUNT_SECONDS = 2.0
+"""Interval for counting the usage of open connections, which a crash would lose."""
 
 
 class ProxyRuntime:
@@ -65,6 +70,7 @@ class ProxyRuntime:
         )
         self.send = send = self._link.send
         self._reporter = TrafficReporter(clock, send, self._totals, self._report_state)
+        self._counting = PeriodicCall(clock, COUNT_SECONDS, self._count_usage)
         self._external = ExternalApps(reactor, clock, send, begin.secret, opener=opener)
         self._workers = WorkerPools(reactor, clock, send, lambda: self._external.apps)
         self._certificates = ProxyCertificates(state, send)
@@ -106,10 +112,15 @@ class ProxyRuntime:
     def start(self) -> None:
         self._proxy.startService()
         self._reporter.start()
+        self._counting.start()
         self._link.start()
 
     def _totals(self) -> m.ProxyTotals:
         return totals_of(self._context.counters, self._context.tls_counters)
+
+    def _count_usage(self) -> None:
+        self._context.repeated.forget()
+        count_sent(self._context)
 
     def _report_state(self) -> None:
         """Report how workers, queues and caches are used, and the state of external servers."""
@@ -152,6 +163,8 @@ class ProxyRuntime:
             self._caches.stop()
             await self._workers.leave()
         finally:
+            self._counting.stop()
+            self._count_usage()
             self._reporter.stop()
             self._link.close()
             self._ended()
@@ -166,6 +179,10 @@ class ProxyRuntime:
         elif isinstance(message, m.AskAuthServer):
             asking = ask_about_stranger(self._context, message.server, message.host, message.path)
             self._reply_when_done(message.number, "asking an authentication server", asking)
+        elif isinstance(message, m.ReportUsage):
+            self._count_usage()
+            self._reporter.report()
+            self.send(m.Done(message.number))
         elif sock is None:
             self._handle(message)
         else:
@@ -265,6 +282,8 @@ class ProxyRuntime:
             case m.MisroutedRequests(app=app):
                 sock.setblocking(False)
                 self._proxy.misrouted_requests(app, sock)
+            case m.DivertUsage():
+                self._reporter.successor = sock
             case _:
                 sock.close()
 

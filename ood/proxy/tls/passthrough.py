@@ -5,15 +5,16 @@ from __future__ import annotations
 import socket
 
 from ood.errors import UnavailableError
-from ood.net.stream import WRITE_HIGH_BYTES, Stream
+from ood.net.stream import WRITE_HIGH_BYTES
 from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.listener import UnreadConnection
+from ood.proxy.meteredstream import MeteredStream
 from ood.proxy.upstream.connection import UpstreamConnection
 
 
-class TlsPassthrough(Stream):
+class TlsPassthrough(MeteredStream):
     """Relays a TLS connection, from its unread ClientHello on, to an app that decrypts it.
 
     :ivar deadline: idle timeout; none while both sides are open.
@@ -23,7 +24,6 @@ class TlsPassthrough(Stream):
         "_app",
         "_client",
         "_client_ended",
-        "_context",
         "_local_address",
         "_tries",
         "_upstream",
@@ -32,8 +32,7 @@ class TlsPassthrough(Stream):
     )
 
     def __init__(self, context: ProxyContext, incoming: UnreadConnection, app: str) -> None:
-        super().__init__(context.reactor, incoming.sock)
-        self._context = context
+        super().__init__(context, incoming.sock)
         self._client = incoming.address
         self._local_address: tuple[str, int] | None = None
         self._app = app
@@ -57,6 +56,7 @@ class TlsPassthrough(Stream):
             return
         self._upstream = upstream
         upstream.user = self
+        self.charge("" if upstream.pipe else self._app)  # behind a pipe, the preload module counts
         if upstream.sock.family != socket.AF_UNIX:
             self._local_address = upstream.sock.getsockname()[:2]
             self._context.passed_through[self._local_address] = upstream.worker

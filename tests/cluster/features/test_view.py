@@ -181,6 +181,15 @@ class PastTests(SeenCase):
         [line] = self.ask(self.one, "/actions?app=shop")["actions"]
         self.assertEqual((line["machine"], line["by"]["name"]), ("server2", "ann"))
 
+    def test_usage_covers_all_machines_or_names_those_that_are_missing(self) -> None:
+        self.one.usage.traffic.of("shop").requests = 1
+        self.two.usage.traffic.of("shop").requests = 5
+        self.assertEqual([app["requests"] for app in self.ask(self.three, "/usage")["apps"]], [6])
+        self.two.hangs = True
+        report = self.ask(self.three, "/usage")
+        self.assertEqual([app["requests"] for app in report["apps"]], [1])
+        self.assertIn("don't answer: server2", report["notes"][-1])
+
     def test_event_appears_exactly_once_on_another_machine(self) -> None:
         reader = self.read(self.one, "/events?kinds=deploy")
         self.two.events.publish("deploy", "shop runs r1", "shop")

@@ -58,6 +58,7 @@ PLACES = {
     "log": ("#/apps/shop/log", "Search the log"),
     "why": (DIAGNOSTICS, "Crashes"),
     "traffic": (DIAGNOSTICS, "Routes"),
+    "usage": ("#/usage", "Download CSV"),
     "profile": (DIAGNOSTICS, "Record a CPU profile"),
     "report": (DIAGNOSTICS, "Download report"),
     "monit": (APP, "Requests per second"),

@@ -256,7 +256,9 @@ class LimitedAccessTests(TeamCase):
     def controls(self) -> set[str]:
         """Open every view of blog, and return their buttons. Those of the log only read."""
         found: set[str] = set()
-        self.assertEqual(self.page.locator("#nav a:visible").all_inner_texts(), ["Apps", "History"])
+        self.assertEqual(
+            self.page.locator("#nav a:visible").all_inner_texts(), ["Apps", "Usage", "History"]
+        )
         for view in ("#/", "#/events", *(view for view in VIEWS if "shop" in view)):
             self.show(view.replace("shop", "blog"))
             if not view.endswith("/log"):

@@ -6,7 +6,7 @@ const COMMAND_NAMES = `
   dismiss doctor env export help import init install lb log mail maintenance monit move nginx node notify
   password plan preview private problems profile publish releases rename report restart restore
   rollback rotate-secrets run scale shell signal snapshots ssh-key standby start status stop takeover token
-  traffic update user web why worker`;
+  traffic update usage user web why worker`;
 const START = `(?:sudo |as root: |ood (?:${COMMAND_NAMES.trim().replace(/\s+/g, '|')})\\b)`;
 /** A command that is suggested, up to the punctuation that ends it. */
 const SUGGESTION = new RegExp(

@@ -52,6 +52,7 @@ from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic, sum_traffic
 from ood.model.security.sandbox import SandboxStatus
 from ood.traffic.routes.report import sum_reports
+from ood.traffic.usage.ledger import Ledger
 
 Runs = Callable[[str, str], bool]
 """``runs(app, machine)``: whether the app should run there."""
@@ -67,6 +68,8 @@ EVERYWHERE = (
     "read_log",
 )
 """Operations of the API that cover all machines."""
+USAGE_SECONDS = 10.0
+"""Timeout of a member's usage, for which it asks its workers and may measure new apps."""
 ON_PROBLEMS = ("list_problems", "silence_problem", "unsilence_problem")
 EVENTS = "watch_events"
 """Also covers all machines, and lists them even in a cluster of one, for the web page to offer
@@ -215,6 +218,12 @@ async def _get_diagnostics(
     return merge_machines({others.me: here, **msgspec.convert(answers, dict[str, AppDiagnostics])})
 
 
+async def _other_ledgers(others: FanoutClient, month: str) -> tuple[list[Ledger], list[str]]:
+    answers = await others.ask(f"/usage?month={month}", seconds=USAGE_SECONDS)
+    silent = [name for name in others.names() if name not in answers]
+    return msgspec.convert([*answers.values()], list[Ledger]), silent
+
+
 def _monitor_machines(
     cluster: ClusterContext, deps: FeatureDependencies, others: FanoutClient
 ) -> None:
@@ -292,7 +301,9 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     local_only: list[tuple[Operation, Handler]] = [
         (machines, checkup.here),
         (search_log, search.here),
+        (operations["get_usage"], deps.api.usage_handlers.own_ledger),
     ]
+    deps.api.usage_handlers.others = partial(_other_ledgers, others)
     cluster.routes.mount(TOPIC, ClusterRouter(local_only, root.inner))
     merged = [(operations[name], getattr(handlers, name)) for name in EVERYWHERE]
     merged += [(operations[name], getattr(problems, name)) for name in ON_PROBLEMS]

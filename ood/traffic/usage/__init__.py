@@ -1,0 +1,1 @@
+"""What each app has used, by day: the figures of ``ood usage``."""
