@@ -134,8 +134,10 @@ class Router(LeafResource):
                 return result
 
             _ = when_streaming(request).addCallback(give_up)
-            done = Deferred.fromCoroutine(work())
-            _ = done.addBoth(give_up)
+            working = Deferred.fromCoroutine(work())
+            # A failed Deferred can't be awaited from one of its own callbacks.
+            done: Deferred[bytes | None] = Deferred(lambda _: working.cancel())
+            _ = working.chainDeferred(done).addBoth(give_up)
             await over
         return await done
 
