@@ -32,10 +32,10 @@ from ood.api.responses import (
     UnauthorizedError,
     WebRequest,
 )
-from ood.api.sessions import LimitedCaller, Sessions
+from ood.api.sessions import LimitedCaller, Sessions, SshCaller, digest_of
 from ood.api.types import LOOPBACK
 from ood.errors import OodError, Remedy
-from ood.model.monitoring.actions import API, Actor
+from ood.model.monitoring.actions import API, SSH, Actor
 
 BODY_BYTES_MAX = 2 << 20
 """Longest body: ten thousand servers of the balancer, some 110 bytes each."""
@@ -149,6 +149,7 @@ class AuthenticatingRoot(BranchResource):
     :ivar inner: handles everything outside of mounts.
     :ivar mounts: additional resources by first path segment.
     :ivar public: paths that need no token.
+    :ivar ssh_callers: the running commands of SSH keys, by the digest of their token.
     :param tls_hosts: valid values of Host in requests with TLS.
     """
 
@@ -167,6 +168,7 @@ class AuthenticatingRoot(BranchResource):
         self.inner = inner
         self.mounts = mounts
         self.public = public
+        self.ssh_callers: dict[bytes, SshCaller] = {}
         self._sessions = sessions
         self._tokens = tokens
         self._gate = gate
@@ -283,6 +285,9 @@ class AuthenticatingRoot(BranchResource):
             token = (request.getHeader(token_header) or "").strip()
         if hmac.compare_digest(token.encode("utf-8", "surrogateescape"), self._token):
             identify_token_holder(request)
+            return
+        if who := self.ssh_callers.get(digest_of(token)):
+            request.who, request.actor = who, Actor(SSH, who.name)
             return
         if self._admit_named_token(request, token):
             return

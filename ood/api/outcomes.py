@@ -80,6 +80,12 @@ def of_backup(response: Response) -> Outcome:
     return DONE, ""
 
 
+def of_erasure(response: Response) -> Outcome:
+    """Return an erasure's outcome for the history: failed if something of the app remains."""
+    remnants = response.get("result", {}).get("remnants", ())
+    return FAILED if remnants else DONE, "; ".join(remnant["text"] for remnant in remnants)
+
+
 def of_restore(response: Response) -> Outcome:
     """Return a restore's outcome for the history: failed if data is missing or an app is down."""
     faults: list[str] = []

@@ -71,6 +71,10 @@ class LimitedCaller(Caller, frozen=True, kw_only=True):
     grants: tuple[str, ...]
 
 
+class SshCaller(LimitedCaller, frozen=True, kw_only=True):
+    """The ``ood`` command that the service has started for an SSH key."""
+
+
 def limited_caller(
     name: str, grants: tuple[str, ...], read_only: bool, shell: bool
 ) -> LimitedCaller:

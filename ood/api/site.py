@@ -39,6 +39,7 @@ from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingI
 from ood.api.operations.commands import CommandHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
+from ood.api.operations.erasure import EraseApp, ErasureHandlers
 from ood.api.operations.files import FileHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.mail import MailHandlers
@@ -162,6 +163,7 @@ class Api:
         incidents: IIncidentCommands | None = None,
         search: SearchLog | None = None,
         backups: IBackups | None = None,
+        erase: EraseApp | None = None,
         clones: IClones | None = None,
         profiles: IProfiles | None = None,
         privacy: IPrivacy | None = None,
@@ -258,6 +260,7 @@ class Api:
             self.address_handlers,
             self.standby_handlers,
             BackupHandlers(backups),
+            ErasureHandlers(erase),
             self.move_handlers,
         )
         public = frozenset(one.path for one in OPERATIONS if one.role == Role.ANYBODY)

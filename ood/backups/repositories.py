@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from shlex import quote
 
+import msgspec
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
 from ood import actions
@@ -22,11 +23,18 @@ from ood.backups.rest_server import REST, refuses_deletions
 from ood.backups.restic import Restic
 from ood.common.atomic import replace_file, sync_directory, write_error_remedy
 from ood.common.background import InThread
-from ood.common.paths import BACKUPS_DIRECTORY, recovery_key_path
+from ood.common.paths import BACKUPS_DIRECTORY, default_backup_location, recovery_key_path
+from ood.common.recordfile import RecordFile
 from ood.errors import Hint, LossyRemedy, OodError, Remedy
 from ood.model.apps.former_names import Rename
-from ood.model.data.backups import is_remote_repository
+from ood.model.data.backups import OFF, is_remote_repository
 from ood.system.accounts import find_account
+
+
+class _Addresses(msgspec.Struct, frozen=True):
+    """The repositories that this server has had a key for; a key's file has only a hash."""
+
+    repositories: frozenset[str] = frozenset()
 
 
 class Repositories:
@@ -53,6 +61,23 @@ class Repositories:
         self.directory = home / BACKUPS_DIRECTORY
         self.scratch = self.directory / "work"
         self.machine = MachineIdentity(self.directory / "machine.json")
+        self._addresses = RecordFile(self.directory / "repositories.json", _Addresses)
+
+    def known(self, *own: str) -> tuple[list[str], list[Path]]:
+        """Return the repositories that this server has a key for, and any other keys' files.
+
+        :param own: repositories that an earlier ood may have used without recording them.
+        """
+        default = str(default_backup_location(self._home))
+        named = dict.fromkeys((*own, default, *sorted(self._addresses.record.repositories)))
+        files = {
+            name: recovery_key_path(self._home, name) for name in named if name not in {"", OFF}
+        }
+        others = {*self.directory.glob(f"keys/{'?' * 16}")}.difference(files.values())
+        return [name for name, file in files.items() if file.exists()], sorted(others)
+
+    def _record(self, repository: str) -> None:
+        self._addresses.change(repositories=self._addresses.record.repositories | {repository})
 
     def key(self, repository: str) -> str:
         """Return the known key for a repository; empty if there is none."""
@@ -64,6 +89,7 @@ class Repositories:
         """Store another member's key for a repository, unless one is known."""
         if not self.key(repository):
             _write(recovery_key_path(self._home, repository), key)
+        self._record(repository)
 
     def _keep_former_key(self, repository: str, new: str) -> None:
         """Set aside a key before it is replaced: its repository may only have moved."""
@@ -121,6 +147,7 @@ class Repositories:
                 tried.unlink(missing_ok=True)
         elif not self.key(repository):
             raise KeyNeededError(f"the backups in {repository} need their recovery key", SHOW_KEY)
+        self._record(repository)
         return self._restic(repository, file)
 
     async def open_or_create(self, repository: str, key: str = "", *, before: str = "") -> Restic:
@@ -147,6 +174,7 @@ class Repositories:
             file = recovery_key_path(self._home, repository)
             self._keep_former_key(repository, parse_recovery_key(wanted))
             _write(file, parse_recovery_key(wanted))
+            self._record(repository)
             restic = self._restic(repository, file)
             await restic.create()
         return restic

@@ -6,7 +6,7 @@ import os
 import random
 import re
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from ood.backups.core.restic_snapshots import (
     ResticSnapshot,
     parse_contents,
     rename_tags,
+    settings_tags,
 )
 from ood.backups.errors import BackupError, BackupSpaceError, RepositoryLockedError
 from ood.backups.machine import MachineIdentity
@@ -48,10 +49,13 @@ LOCKED_ATTEMPTS = 25
 FORGOTTEN_MAX = 1500
 """Snapshot IDs in one command line, which Linux may limit to 128 KiB."""
 
+ALL_UNUSED = "--max-unused=0"
+"""By default, pruning leaves up to 5% of unused data, to avoid repacking."""
 UNFINISHED = f"{'?' * 64}-tmp-*"
 """Names of temporary files that a killed restic never removes."""
 
 _SKIPPED = re.compile(r"(?:could not|failed to) load snapshot|^Ignoring ")
+_NOTHING_TO_PRUNE = re.compile(r"total prune: +0 blobs / 0 B")
 _SIZE = re.compile(r'"total_bytes_processed":([0-9]+)')
 _STORED = re.compile(r'"snapshot_id":"([0-9a-f]+)"')
 REFRESHED_WITHIN = timedelta(minutes=30)
@@ -208,8 +212,11 @@ class Restic:
             await self._run(command, READ, seconds=QUERY_SECONDS, stdout=target.fileno())
 
     async def forget(self, snapshots: Sequence[str]) -> None:
+        await self._run_for_each(["forget"], snapshots)
+
+    async def _run_for_each(self, command: Sequence[str], snapshots: Sequence[str]) -> None:
         for start in range(0, len(snapshots), FORGOTTEN_MAX):
-            await self._run_locked(["forget", *snapshots[start : start + FORGOTTEN_MAX]])
+            await self._run_locked([*command, *snapshots[start : start + FORGOTTEN_MAX]])
 
     async def keep_as_last(self, snapshots: Sequence[str]) -> None:
         """Exempt snapshots from retention; this changes their IDs."""
@@ -222,6 +229,28 @@ class Restic:
     async def prune(self) -> None:
         """Remove the data that no snapshot needs."""
         await self._run_locked(["prune"])
+
+    async def prune_all(self) -> None:
+        await self._run_locked(["prune", ALL_UNUSED])
+
+    async def has_unused_data(self) -> bool:
+        """Whether the repository has any data that no snapshot needs."""
+        lines: list[str] = []
+        await self._run_locked(["prune", "--dry-run", ALL_UNUSED], on_line=lines.append)
+        return not any(map(_NOTHING_TO_PRUNE.search, lines))
+
+    async def unlist(self, listings: Sequence[ResticSnapshot], apps: Container[str]) -> None:
+        """Drop apps from the lists in backups of the settings, so that no restore misses them."""
+        listed = parse_contents(await self.query("snapshots") or ())
+        stored = {found.id: found.apps for found in listed.snapshots}
+        changes: dict[tuple[str, str], list[str]] = {}
+        for found in (found for found in listings if found.id in stored):
+            names = zip(stored[found.id], found.apps, strict=True)  # before and after renames
+            kept = settings_tags(old for old, new in names if new not in apps)
+            change = (f"--remove={settings_tags(stored[found.id])[0]}", f"--add={kept[0]}")
+            changes.setdefault(change, []).append(found.id)
+        for change, ids in changes.items():
+            await self._run_for_each(["tag", *change], ids)
 
     async def tidy(self) -> None:
         """Remove the remains of an interrupted backup, without needing much space."""

@@ -50,6 +50,7 @@ from ood.model.data.backups import (
     RestoreResult,
     is_remote_repository,
 )
+from ood.model.data.erasure import Erasure
 from ood.model.data.snapshots import UNREGISTERED, DataGap
 from ood.model.deployment.release import OnStep
 from ood.model.document import App, Document
@@ -441,6 +442,17 @@ class Backups(TaskService):
         self, order: RestoreOrder, report: OnStep, is_followed: Callable[[], bool]
     ) -> Deferred[RestoreResult]:
         work = partial(restore.restore, order, is_followed)
+        return self.tracked(lambda: self._exclusively(work, report))
+
+    def has_deleted(self, app: str) -> bool:
+        return app in self._context.record.record.deletions
+
+    def erase(self, apps: Sequence[str], report: OnStep) -> Deferred[Erasure]:
+        from ood.backups.erasure import BackupEraser  # noqa: PLC0415 - few services ever need it
+
+        def work(context: BackupContext, progress: StepReporter) -> Awaitable[Erasure]:
+            return BackupEraser(context, progress, apps).run()
+
         return self.tracked(lambda: self._exclusively(work, report))
 
     async def _scheduled(

@@ -11,17 +11,19 @@ import sys
 from pathlib import Path
 
 from ood.cli.apps.run_client import connect, has_terminal, run_relayed, terminal_variables
-from ood.model.apps.run_protocol import APP_VARIABLE, RunResult, SshLogin
+from ood.model.apps.run_protocol import APP_VARIABLE, SSH_PORT, RunResult, SshLogin
 
 
 def main(socket_path: str, *arguments: str) -> int:
     """Run what the SSH client has asked for; return its exit status."""
+    connection = os.environ.get("SSH_CONNECTION", "").split()
     try:
         login = SshLogin(
             secret=arguments[-1] if arguments else "",
             command=os.environb.get(b"SSH_ORIGINAL_COMMAND", b""),
             app=os.environ.get(APP_VARIABLE, ""),
-            address=os.environ.get("SSH_CONNECTION", "").partition(" ")[0],
+            address=connection[0] if connection else "",
+            port=int(connection[-1]) if connection else SSH_PORT,
             env=terminal_variables(),
             terminal=has_terminal(),
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain
+from pathlib import Path
 
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThread
@@ -14,6 +15,7 @@ from ood.api.authentication import Mount
 from ood.api.browser import caller_of
 from ood.api.commands.files import AppFiles
 from ood.api.commands.piped import PipedCommands
+from ood.api.commands.ssh_command import OodCommands
 from ood.api.commands.ssh_service import SshService
 from ood.api.metrics import MetricsResource
 from ood.api.operations.cluster import ClusterAccess
@@ -52,8 +54,9 @@ from ood.interfaces import Histogram, IClusterFounder, IStore, Metric
 from ood.model.access.grants import METRICS_GRANT
 from ood.model.app_mail import mail_placeholders, with_mail
 from ood.model.data.app_files import Persistence
+from ood.model.data.erasure import Erasure
 from ood.model.data.persistent_files import ChangedOwners
-from ood.model.deployment.release import resolve_app
+from ood.model.deployment.release import OnStep, resolve_app
 from ood.model.monitoring.resources import MachineUsage
 from ood.model.values.placeholders import INSTANCE, with_logins
 from ood.persistent_files.core.persistence import persistence_of
@@ -129,6 +132,7 @@ def make_api(
         actions=subsystems.records.actions,
         builds=subsystems.state.builds,
         backups=subsystems.backups,
+        erase=partial(_erase_app, subsystems, base.home.path),
         snapshots=controller.snapshots,
         storage=subsystems.storage,
         moves=subsystems.moves,
@@ -202,11 +206,25 @@ def make_api(
         keys=api.ssh_keys,
         grants=api.grants,
         commands=subsystems.runtime.commands,
+        ood_commands=OodCommands(
+            base.reactor, base.listening.api.getsockname()[1], api.root.ssh_callers
+        ),
         databases=databases,
         downloads=api.downloads,
         actions=subsystems.records.actions,
     )
     return api
+
+
+@deferred
+async def _erase_app(
+    subsystems: Subsystems, home: Path, name: str, purge: bool, report: OnStep
+) -> Erasure:
+    from ood.control.apps.erasure import AppEraser  # noqa: PLC0415 - few services ever need it
+
+    controller = subsystems.controller
+    eraser = AppEraser(controller.deps, controller.deletion, subsystems.backups, home)
+    return await eraser.erase(name, purge, report)
 
 
 def api_services(base: SharedResources, api: Api) -> list[IService]:

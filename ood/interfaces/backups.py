@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from ood.model.data.backups import BackupSet, BackupStatus, RestoreOrder, RestorePlan, RestoreResult
+from ood.model.data.erasure import Erasure
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import OnStep
@@ -73,6 +74,12 @@ class IBackups(Interface):
         :param repository: empty for this machine's own.
         :param key: their recovery key; empty if this machine has it.
         """
+
+    def has_deleted(app: str) -> bool:
+        """Return whether an app of this name was deleted since there are backups."""
+
+    def erase(apps: Sequence[str], report: OnStep) -> Deferred[Erasure]:
+        """Erase the backups of a deleted app, which comes first, and of its components."""
 
     def plan(order: RestoreOrder) -> Deferred[RestorePlan]:
         """Fire with what a restore would do, without changing anything."""

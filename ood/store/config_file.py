@@ -313,6 +313,14 @@ class FileStore:
             self._discard(self._version(number))
 
 
+def remove_versions_with_other_apps(home: Path, document: Document) -> None:
+    """Remove the earlier documents that have the secrets of apps which ``document`` lacks."""
+    for path in (home / VERSIONS_DIRECTORY).glob("config.*.json"):
+        with contextlib.suppress(FileNotFoundError, InvalidError):
+            if not read_document(path.read_bytes()).apps.keys() <= document.apps.keys():
+                path.unlink()
+
+
 AT_START_FIELDS = fields_where(Settings, lambda key: key.needs_restart)
 """Settings that can only be verified by starting the service."""
 

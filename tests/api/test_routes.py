@@ -101,6 +101,7 @@ class AppTests(ApiCase):
                 "move_app",
                 "move_to_member",
                 "continue_move",
+                "erase_app",
             }
             needs_cluster = "/standby" in operation.path or "/unsynced" in operation.path
             if "{app}" not in operation.path or new_here or needs_cluster:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shutil
+import socket
 import subprocess
 from pathlib import Path
 
@@ -108,6 +110,25 @@ class SshdTests(SynchronousTestCase):
         template = "Port 2222\nMatch LocalPort {}\nForceCommand internal-sftp\n"
         self.ask_sshd(template.format(22)).check_confines()
         self.assertRaises(ConflictError, self.ask_sshd(template.format(2222)).check_confines)
+
+    def test_forced_command_on_a_further_port_is_refused(self) -> None:
+        forced = "Match LocalPort 2222\nForceCommand internal-sftp\n"
+        for ports in ("Port 22\nPort 2222\n", "ListenAddress 127.0.0.1:2222\n"):
+            self.assertRaises(ConflictError, self.ask_sshd(ports + forced).check_confines)
+
+    def test_names_in_mixed_case_are_read(self) -> None:
+        settings = SshdSettings.parse("ood", "Port 2222\nForceCommand internal-sftp\n")
+        self.assertEqual(settings.port, 2222)
+        self.assertRaises(ConflictError, settings.check_confines)
+
+    def test_stopped_sshd_is_a_fault(self) -> None:
+        self.patch(shutil, "which", lambda *_, **__: None)  # systemd may run this machine's own
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = listener.getsockname()[1]
+            settings = SshdSettings.parse("ood", f"listenaddress 127.0.0.1:{port}")
+            self.assertEqual(settings.faults(has_several_apps=False), [])
+        [fault] = settings.faults(has_several_apps=False)
+        self.assertEqual(fault.text, "sshd is not running")
 
     def test_configuration_that_sshd_cannot_read_is_refused(self) -> None:
         self.assertRaises(ConflictError, self.ask_sshd, "NoSuchOption yes\n")

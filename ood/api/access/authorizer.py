@@ -15,7 +15,7 @@ from ood.api.access.view import VERBATIM, RestrictedView, developers_may_read
 from ood.api.operation import Operation, Role, Scope
 from ood.api.requests import peek_body, read_query
 from ood.api.responses import ForbiddenError, WebRequest
-from ood.api.sessions import LimitedCaller
+from ood.api.sessions import LimitedCaller, SshCaller
 from ood.api.streams import abort_response
 from ood.api.uploads import Uploads
 from ood.errors import NotFoundError, Remedy
@@ -75,6 +75,8 @@ class AppAuthorizer:
                     "the administrator can allow that with --shell; see", "ood help shell-access"
                 ),
             )
+        if isinstance(who, SshCaller) and operation.method != "GET":
+            self._check_restart(who, operation, app)
         if refused := sorted(self._refused_keys(who, operation, peek_body(request))):
             raise ForbiddenError(f"{who.name} may not choose {', '.join(refused)}", ASK)
         self._end_with_access(request, who, operation, app)
@@ -107,6 +109,13 @@ class AppAuthorizer:
             await self._grants.check_sandboxes(others, own)
             await self._grants.ensure_grants(others)
         request.view = RestrictedView(own, self._grants.store, operation, self._developer_view)
+
+    def _check_restart(self, who: SshCaller, operation: Operation, app: str | None) -> None:
+        """Allow an SSH key a restart as its only change, unless that would undo ``ood stop``."""
+        if operation.name != "restart_app" or app is None:
+            raise ForbiddenError(f"{who.name} may not do this", ASK)
+        if not self._grants.document().app(app).running:
+            raise ForbiddenError(f"{app} is stopped, and an SSH key can't start it", ASK)
 
     def _own_apps(
         self, who: LimitedCaller, operation: Operation, app: str | None

@@ -16,11 +16,13 @@ from twisted.logger import Logger
 from ood.api.access.authorizer import ASK
 from ood.api.access.grants import AppGrants
 from ood.api.commands.ssh_account import SshAccount
+from ood.api.commands.ssh_command import OodCommands
 from ood.api.commands.ssh_keys import KeyStore
-from ood.api.commands.ssh_session import SshSession
-from ood.api.commands.sshd import SshdSettings
+from ood.api.commands.ssh_session import SshSession, ood_arguments
+from ood.api.commands.sshd import SshdSettings, SshFault
 from ood.api.downloads import Downloads
 from ood.api.responses import ForbiddenError, TooManyRequestsError
+from ood.api.sessions import SshCaller
 from ood.common.background import Background, InThread, deferred
 from ood.errors import OodError, UnavailableError
 from ood.events.action_log import ActionLog, outcome_of
@@ -32,6 +34,8 @@ from ood.net.command_socket import CommandClient, CommandSocket
 
 SESSIONS_MAX = 32
 """Sessions of one key at a time; graphical clients open up to ten."""
+OOD_COMMANDS_MAX = 4
+"""Those among them that run ``ood``, whose memory no app's limit covers."""
 
 
 class SshService(Service):
@@ -54,6 +58,7 @@ class SshService(Service):
         keys: KeyStore,
         grants: AppGrants,
         commands: IRunningCommands,
+        ood_commands: OodCommands,
         databases: IDatabaseAdmin,
         downloads: Downloads,
         actions: ActionLog,
@@ -62,6 +67,7 @@ class SshService(Service):
         self._account = SshAccount(home)
         self._keys, self._grants, self._actions = keys, grants, actions
         self._commands, self._databases, self._downloads = commands, databases, downloads
+        self._ood_commands = ood_commands
         self._socket: CommandSocket[SshLogin] | None = None
         self._sessions: list[SshSession] = []
         self._lock = DeferredLock()
@@ -82,9 +88,14 @@ class SshService(Service):
         if self._socket is not None:
             await self._socket.close()
 
-    async def read_sshd(self) -> SshdSettings:
-        settings: SshdSettings = await self._in_thread(SshdSettings.read, self._account.name())
-        return settings
+    async def check_sshd(self, *, has_several_apps: bool) -> tuple[SshdSettings, list[SshFault]]:
+        """Return sshd's settings for the account, and what keeps keys from logging in.
+
+        :raises ConflictError: there is no sshd, or it might not confine a key.
+        """
+        sshd: SshdSettings = await self._in_thread(SshdSettings.read, self._account.name())
+        sshd.check_confines()
+        return sshd, await self._in_thread(lambda: sshd.faults(has_several_apps=has_several_apps))
 
     async def install(self) -> None:
         """Create the account if necessary, and give sshd the current keys.
@@ -126,27 +137,30 @@ class SshService(Service):
     def _review(self) -> None:
         for session in tuple(self._sessions):
             name = self._keys.name_of(session.login.secret)
-            allowed = self._grants.accessible_apps(self._keys.stored[name].grants) if name else ()
-            if session.app not in allowed:
+            grants = self._keys.stored[name].grants if name else ()
+            if session.app not in self._grants.accessible_apps(grants):
                 session.client.end(f"this key no longer has access to {session.app}")
+            elif session.uses_api and not {*session.grants} <= {*grants}:
+                session.client.end("this key's apps have changed")
 
     async def _serve(self, login: SshLogin, client: CommandClient) -> RunResult:
         name = self._keys.name_of(login.secret)
         if name is None:
             raise ForbiddenError("this key has been removed", ASK)
-        if sum(other.login.secret == login.secret for other in self._sessions) >= SESSIONS_MAX:
-            raise TooManyRequestsError(f"{name} already has {SESSIONS_MAX} sessions", "close some")
         grants = self._keys.stored[name].grants
         allowed = self._grants.accessible_apps(grants)
-        app = _choose_app(login.app, self._grants.app_names(grants), allowed)
-        session = SshSession(app, login, client, self._databases, self._downloads)
+        named = (word for word in (ood_arguments(login) or "").split()[1:] if word in allowed)
+        app = _choose_app(login.app or next(named, ""), self._grants.app_names(grants), allowed)
+        user = self._account.name()
+        session = SshSession(app, grants, user, login, client, self._databases, self._downloads)
+        self._check_room(name, session)
         action = self._actions.begin("ssh_login", session.describe(), [app], Actor(SSH, name))
         outcome, detail = INTERRUPTED, ""
         self._sessions.append(session)
         try:
-            launch = await self._commands.prepare(app)
             await self._grants.check_sandboxes([app], allowed)
-            result = await session.run(launch)
+            ood = self._ood_commands.launcher(user, SshCaller(name=name, grants=grants))
+            result = await session.run(self._commands, ood)
             outcome = INTERRUPTED if result.error else DONE
             detail = result.error or (f"exit status {result.status}" if result.status else "")
         except OodError as error:
@@ -157,6 +171,14 @@ class SshService(Service):
             origin = f"from {login.address}" if login.address else ""
             self._actions.end(action, outcome, "; ".join(filter(None, (origin, detail))))
         return result
+
+    def _check_room(self, name: str, new: SshSession) -> None:
+        own = [other for other in self._sessions if other.login.secret == new.login.secret]
+        if len(own) >= SESSIONS_MAX:
+            raise TooManyRequestsError(f"{name} already has {SESSIONS_MAX} sessions", "close some")
+        if new.uses_api and sum(other.uses_api for other in own) >= OOD_COMMANDS_MAX:
+            reason = f"{name} is already running {OOD_COMMANDS_MAX} commands of ood"
+            raise TooManyRequestsError(reason, "end one of them")
 
 
 def _choose_app(wanted: str, granted: tuple[str, ...], allowed: frozenset[str]) -> str:

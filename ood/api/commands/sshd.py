@@ -4,21 +4,45 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+import msgspec
+
+from ood.api.types import LOOPBACK
 from ood.common.programs import program_output
 from ood.common.system import SYSTEM_PATH
 from ood.errors import ConflictError, Remedy
-from ood.model.apps.run_protocol import APP_VARIABLE
+from ood.model.apps.run_protocol import APP_VARIABLE, SSH_PORT
+from ood.net.socketowners import listening_user
 
 KEYS_FILE = ".ssh/authorized_keys"
 SFTP_SERVERS = ("/usr/lib/openssh/sftp-server", "/usr/libexec/openssh/sftp-server")
 _CONNECTION = "host=client.invalid,addr=203.0.113.1,laddr=203.0.113.2"
 """A stranger's connection, for ``Match`` blocks; sshd fails if it lacks what one of them tests."""
-_USUAL_PORT = 22
+START = Remedy("start it", "sudo systemctl start ssh")
+RECONFIGURE = Remedy(
+    "change that in /etc/ssh/sshd_config or sshd_config.d, and then run",
+    "sudo systemctl reload ssh",
+)
+
+
+class UnconfinedError(ConflictError):
+    """sshd would give a key more than its app."""
+
+
+class SshFault(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Something about sshd that concerns the SSH keys.
+
+    :ivar is_unsafe: whether it gives a key more than its app, instead of keeping it out.
+    """
+
+    text: str
+    remedies: tuple[Remedy, ...]
+    is_unsafe: bool = False
 
 
 @dataclass(frozen=True)
@@ -52,7 +76,10 @@ class SshdSettings:
 
     @classmethod
     def ask(cls, sshd: Sequence[str], user: str) -> SshdSettings:
-        """Return what the command ``sshd`` applies to a connection to its own port."""
+        """Return what the command ``sshd`` applies to a connection to its first port.
+
+        A ``ForceCommand`` for any of its ports counts.
+        """
 
         def on_port(port: int) -> SshdSettings:
             query = (*sshd, "-T", "-C", f"user={user},{_CONNECTION},lport={port}")
@@ -61,26 +88,59 @@ class SshdSettings:
                 return cls.parse(user, output)
             raise ConflictError(
                 "sshd doesn't report its configuration, so a key might get more than its app",
-                (Remedy("start it", "sudo systemctl start ssh"), Remedy("see", "sudo sshd -T")),
+                (START, Remedy("see", "sudo sshd -T")),
             )
 
-        usual = on_port(_USUAL_PORT)
-        return usual if usual.port == _USUAL_PORT else on_port(usual.port)
+        usual = on_port(SSH_PORT)
+        ports = dict.fromkeys(port for _, port in usual._addresses)
+        each = [usual if port == SSH_PORT else on_port(port) for port in ports]
+        return next((settings for settings in each if settings._forces_command), each[0])
+
+    @property
+    def _addresses(self) -> list[tuple[str, int]]:
+        """Where sshd listens; a ``ListenAddress`` may have a port of its own."""
+        listed = (word.rpartition(":") for word in self.values.get("listenaddress", ()))
+        found = [(host.strip("[]"), int(port)) for host, _, port in listed if port.isdecimal()]
+        return found or [(LOOPBACK, int(self._first("port", str(SSH_PORT))))]
 
     @property
     def port(self) -> int:
-        return int(self._first("port", str(_USUAL_PORT)))
+        return self._addresses[0][1]
+
+    @property
+    def _forces_command(self) -> bool:
+        return self._first("forcecommand", "none") != "none"
+
+    def is_running(self) -> bool:
+        """Whether sshd listens, or systemd says so: a unit may set another port. This blocks."""
+        for host, port in self._addresses:
+            family = socket.AF_INET6 if ":" in host else socket.AF_INET
+            try:
+                if listening_user(family, host.partition("%")[0], port) is not None:
+                    return True
+            except OSError:
+                return True  # there is no evidence against it
+        systemctl = shutil.which("systemctl", path=SYSTEM_PATH)
+        return bool(systemctl and program_output(systemctl, "is-active", "ssh", "ssh.socket"))
 
     def check_confines(self) -> None:
         """Check that sshd would give a key nothing but its forced command.
 
         :raises ConflictError: it would.
         """
-        if self._first("forcecommand", "none") != "none":
-            raise ConflictError(
+        if self._forces_command:
+            raise UnconfinedError(
                 f"sshd's ForceCommand applies to {self.user}, and would replace the app's sandbox",
                 f"exempt the user {self.user} from it in /etc/ssh/sshd_config",
             )
+
+    def faults(self, *, has_several_apps: bool) -> list[SshFault]:
+        """Return all that keeps the account's keys from logging in. This blocks."""
+        options = self.obstacles(has_several_apps=has_several_apps)
+        faults = [SshFault(text=text, remedies=(RECONFIGURE,)) for text in options]
+        if not self.is_running():
+            faults.append(SshFault(text="sshd is not running", remedies=(START,)))
+        return faults
 
     def obstacles(self, *, has_several_apps: bool) -> Iterator[str]:
         """Yield a sentence for each option that keeps the account's keys from working."""
@@ -107,6 +167,12 @@ class SshdSettings:
 
     def _first(self, name: str, default: str) -> str:
         return next(iter(self.values.get(name, ())), default)
+
+
+def ssh_host(apps: Sequence[str]) -> str:
+    """Return a name under which the developers of some apps are likely to reach this server."""
+    domains = (app for app in apps if "." in app and not app.endswith(".localhost"))
+    return next(domains, socket.gethostname())
 
 
 def sftp_server() -> str:

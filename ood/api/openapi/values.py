@@ -6,6 +6,7 @@ import re
 
 import msgspec
 
+from ood.api.commands.sshd import SshFault
 from ood.api.jsonschema import Schema, reference
 from ood.api.operations.account import Account, RecoveryCodes
 from ood.api.operations.ssh_keys import SshAccess
@@ -38,6 +39,7 @@ from ood.model.data.backups import (
     RestorePlan,
     RestoreResult,
 )
+from ood.model.data.erasure import Erasure
 from ood.model.data.moves import MemberMoveOrder, MemberMoveResult, MoveOrder, MoveState, MoveStep
 from ood.model.data.persistent_files import ChangedOwners
 from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot
@@ -136,6 +138,7 @@ def struct_schemas() -> Schema:
             ReplacementResult,
             TargetStatus,
             RestoreResult,
+            Erasure,
             RestoreOrder,
             RestorePlan,
             AppTraffic,
@@ -150,6 +153,7 @@ def struct_schemas() -> Schema:
             VariableTable,
             Token,
             SshAccess,
+            SshFault,
             CommandOutput,
             FileList,
             TextFile,

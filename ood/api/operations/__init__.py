@@ -12,6 +12,7 @@ from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.commands import CommandHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
+from ood.api.operations.erasure import ErasureHandlers
 from ood.api.operations.files import FileHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.mail import MailHandlers
@@ -68,6 +69,7 @@ GROUPS = (
     FloatingIpHandlers,
     StandbyHandlers,
     BackupHandlers,
+    ErasureHandlers,
     MoveHandlers,
 )
 

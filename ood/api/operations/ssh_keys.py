@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import socket
-
 import msgspec
 
 from ood.api.access.grants import AppGrants
 from ood.api.access.tokens import NAME
 from ood.api.commands.ssh_keys import KeyStore, parse_public_key
 from ood.api.commands.ssh_service import SshService
+from ood.api.commands.sshd import SshFault, UnconfinedError, ssh_host
 from ood.api.jsonschema import string_schema
 from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.requests import ANY_TEXT, RequestBody
 from ood.api.responses import WebRequest
 from ood.common.clock import to_rfc3339
-from ood.errors import ConflictError, Fault, InvalidError
+from ood.errors import ConflictError, Fault, InvalidError, Remedy
 from ood.model.values.kinds import ValueType
 from ood.model.values.names import APPS
 
@@ -56,7 +55,8 @@ class SshAccess(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar user: the system account.
     :ivar host: one of the server's names.
-    :ivar obstacles: sentences on the options of sshd that keep the key from working.
+    :ivar obstacles: sentences on what about sshd keeps the key from working.
+    :ivar remedies: what to do about them.
     """
 
     key: SshKey
@@ -64,6 +64,7 @@ class SshAccess(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     host: str
     port: int
     obstacles: tuple[str, ...]
+    remedies: tuple[Remedy, ...]
 
 
 class SshKeyHandlers(OperationGroup):
@@ -91,6 +92,19 @@ class SshKeyHandlers(OperationGroup):
         """The SSH keys of this server or cluster."""
         return {"keys": [self._shown(name) for name in sorted(self._keys.stored)]}
 
+    @operation("GET /sshd/faults", "SshFaultList", place=RunsOn.THIS)
+    async def list_ssh_faults(self, _request: WebRequest) -> object:
+        """What about this server's sshd concerns the SSH keys; nothing if there are none."""
+        if self.service is None or not self._keys.stored:
+            return {"faults": []}
+        several = any(len(self._shown(name).apps) > 1 for name in self._keys.stored)
+        try:
+            _, faults = await self.service.check_sshd(has_several_apps=several)
+        except ConflictError as error:
+            is_unsafe = isinstance(error, UnconfinedError)
+            faults = [SshFault(text=error.message, remedies=error.remedies, is_unsafe=is_unsafe)]
+        return {"faults": faults}
+
     @operation(
         "PUT /ssh-keys/{key}",
         "SshAccess",
@@ -112,21 +126,20 @@ class SshKeyHandlers(OperationGroup):
                 raise ConflictError(f"{app} runs no program, so it has no shell")
         service = require_subsystem(self.service, "has no SSH access")
         grants = await self._grants.issue(apps, read_only=False)
-        sshd = await service.read_sshd()
-        sshd.check_confines()
+        sshd, faults = await service.check_sshd(has_several_apps=len({*apps}) > 1)
         await service.install()
         await self._keys.peers.sync()
         self._keys.put(key, values["publicKey"], grants)
         shown = self._shown(key)
         await service.install()
         await self._keys.peers.sync()
-        domains = (app for app in apps if "." in app and not app.endswith(".localhost"))
         return SshAccess(
             key=shown,
             user=sshd.user,
-            host=next(domains, socket.gethostname()),
+            host=ssh_host(apps),
             port=sshd.port,
-            obstacles=tuple(sshd.obstacles(has_several_apps=len(shown.apps) > 1)),
+            obstacles=tuple(fault.text for fault in faults),
+            remedies=tuple(dict.fromkeys(fix for fault in faults for fix in fault.remedies)),
         )
 
     @operation(

@@ -13,14 +13,12 @@ from ood.cli.console.text import format_time
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.model.apps.run_protocol import APP_VARIABLE
-
-DEFAULT_PORT = 22
+from ood.model.apps.run_protocol import ssh_options
 
 ssh_key = group(
     "ssh-key",
     "Give a developer SSH, SFTP and rsync access to an app.\n\nA key gets the app's shell, files "
-    "and databases, in its sandbox, and nothing else.",
+    "and databases, in its sandbox, and can use ood restart, ood log and ood status for it.",
     "ood ssh-key add ann ann.pub --app example.com",
     "ood ssh-key remove ann",
     default="list",
@@ -88,20 +86,15 @@ def add(invocation: Invocation, name: str, file: str, apps: tuple[str, ...]) -> 
         for obstacle in access["obstacles"]:
             session.output.remark(f"It can't log in yet: {obstacle}.")
             invocation.is_incomplete = True
-        if access["obstacles"]:
-            session.output.remark(
-                "Change that in /etc/ssh/sshd_config or sshd_config.d, and then run",
-                "sudo systemctl reload ssh",
-            )
+        for remedy in access.get("remedies", ()):
+            session.output.remark(f"  - {remedy['text']}", remedy["command"])
 
     invocation.run(work)
 
 
 def _instructions(access: responses.SshAccess) -> list[str]:
     key, target = access["key"], f"{access['user']}@{access['host']}"
-    options = "" if access["port"] == DEFAULT_PORT else f" -o Port={access['port']}"
-    if len(key["apps"]) > 1:
-        options += f" -o SetEnv={APP_VARIABLE}={key['apps'][0]}"
+    options = ssh_options(access["port"], key["apps"][0] if len(key["apps"]) > 1 else "")
     remote_shell = f" -e 'ssh{options}'" if options else ""
     return [
         f"The key {key['name']} has access to {', '.join(key['apps'])}. "
@@ -109,6 +102,7 @@ def _instructions(access: responses.SshAccess) -> list[str]:
         f"ssh{options} {target}",
         f"sftp{options} {target}",
         f"rsync -rt{remote_shell} DIRECTORY {target}:",
+        f"ssh{options} {target} ood restart",
         f"ssh{options} {target} ood database dump > FILE",
     ]
 

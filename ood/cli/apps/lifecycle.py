@@ -233,15 +233,32 @@ async def offer_setting(session: CommandContext, app: str, advice: responses.Adv
         await set_config(session, app, setting)
 
 
-@command("delete", "ood delete testapp", "ood delete testapp --purge")
+@command(
+    "delete",
+    "ood delete testapp",
+    "ood delete testapp --purge",
+    "ood delete testapp --purge --erase-backups",
+)
 @click.argument("app", type=APP)
 @click.option("--purge", is_flag=True, help="Also remove its releases, data, logs and user.")
+@click.option(
+    "--erase-backups", is_flag=True, help="Also erase its backups, even if it was deleted earlier."
+)
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 @click.option("--if-exists", is_flag=True, help="Don't fail if there is no such app.")
 def delete_command(
-    invocation: Invocation, app: str, *, purge: bool, yes: bool, if_exists: bool
+    invocation: Invocation,
+    app: str,
+    *,
+    purge: bool,
+    erase_backups: bool,
+    yes: bool,
+    if_exists: bool,
 ) -> None:
-    """Stop and remove an app. Without --purge, its releases, data and logs are kept."""
+    """Stop and remove an app. Without --purge, its releases, data and logs are kept.
+
+    With --erase-backups, the exit status is 3 if any of its data remains.
+    """
     alias = click.get_current_context().info_name
     must_confirm = alias in CONFIRMED_ALIASES and not is_interactive(invocation.output)
     if must_confirm and not yes:
@@ -250,19 +267,27 @@ def delete_command(
         )
 
     async def act(session: CommandContext) -> None:
-        if yes or await _confirm_delete(session, app, purge=purge, if_exists=if_exists):
-            await _delete(session, app, purge=purge, if_exists=if_exists)
-        else:
+        rest = " with its releases, data and logs" if purge else ""
+        rest += ", and erase all of its backups for good" if erase_backups else ""
+        ask = partial(_confirm_delete, if_exists=if_exists, erases=erase_backups)
+        if not (yes or await ask(session, app, rest)):
             session.output.remark("Nothing was changed.")
+        elif erase_backups:
+            from ood.cli.apps.erasure import erase
+
+            await erase(session, app, purge=purge, if_exists=if_exists)
+        else:
+            await _delete(session, app, purge=purge, if_exists=if_exists)
 
     invocation.run(act)
 
 
 async def _confirm_delete(
-    session: CommandContext, app: str, *, purge: bool, if_exists: bool
+    session: CommandContext, app: str, rest: str, *, if_exists: bool, erases: bool
 ) -> bool:
     """Ask for confirmation on a terminal; scripts aren't asked.
 
+    :param rest: completes the question.
     :raises ApiError: there is no such app.
     """
     if not is_interactive(session.output):
@@ -270,11 +295,12 @@ async def _confirm_delete(
     try:
         label = name_with_components(await session.client.ask(routes.get_app(app)))
     except ApiError as error:
-        if if_exists and error.code == NotFoundError.code:
+        if not (if_exists or erases) or error.code != NotFoundError.code:
+            raise
+        if not erases:
             return True
-        raise
-    what = f"Delete {label} with its releases, data and logs?" if purge else f"Delete {label}?"
-    return confirm(what)
+        label = f"what is left of {app}"
+    return confirm(f"Delete {label}{rest}?")
 
 
 async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:

@@ -1370,12 +1370,21 @@ if TYPE_CHECKING:
         fingerprint: str
         created: str
 
+    class SshFaultList(TypedDict):
+        faults: list[SshFault]
+
+    class SshFault(TypedDict):
+        text: str
+        remedies: list[Remedy]
+        isUnsafe: bool
+
     class SshAccess(TypedDict):
         key: SshKey
         user: str
         host: str
         port: int
         obstacles: list[str]
+        remedies: NotRequired[list[Remedy]]
 
     class StartedCommand(TypedDict):
         id: str
@@ -1651,6 +1660,18 @@ if TYPE_CHECKING:
         bytes: int
         exists: bool
         partOf: str
+
+    class Erasure(TypedDict):
+        apps: list[str]
+        deleted: bool
+        purged: bool
+        backups: int
+        repositories: list[str]
+        remnants: list[Remnant]
+
+    class Remnant(TypedDict):
+        text: str
+        remedies: list[Remedy]
 
     class MoveState(TypedDict):
         directory: str

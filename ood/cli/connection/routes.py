@@ -431,6 +431,10 @@ def list_ssh_keys() -> Request[responses.SshKeyList]:
     return Request("GET", "/ssh-keys")
 
 
+def list_ssh_faults() -> Request[responses.SshFaultList]:
+    return Request("GET", "/sshd/faults")
+
+
 def put_ssh_key(key: str) -> Request[responses.SshAccess]:
     return Request("PUT", f"/ssh-keys/{segment(key)}")
 
@@ -693,6 +697,10 @@ def plan_restore() -> Request[responses.RestorePlan]:
 
 def restore_backup() -> ProgressRequest[responses.RestoreResult]:
     return ProgressRequest("POST", "/backups/restore")
+
+
+def erase_app(app: str) -> ProgressRequest[responses.Erasure]:
+    return ProgressRequest("POST", app_path(app, "erase"))
 
 
 def move_app(app: str) -> ProgressRequest[responses.MoveState]:

@@ -65,6 +65,11 @@ def with_sudo(text: str, env: Mapping[str, str], uid: int) -> str:
     return re.sub(_OOD_COMMAND, lambda match: f"{match[0]}sudo ", text) if uid == 0 else text
 
 
+def suggested_commands(text: str) -> list[str]:
+    """Return the first two words of each command of ood's or root's that ``text`` suggests."""
+    return re.findall(rf"(?:{_OOD_COMMAND}|{_BEGIN}(?=sudo [a-z]))((?:sudo )?\S+ [\w-]+)", text)
+
+
 def wrap_sentence(text: str, columns: int, hang: int = HANG, command: str = "") -> list[str]:
     """Wrap a sentence for a terminal.
 

@@ -44,6 +44,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
     service.check_database_connections,
     service.check_redis,
     sandbox.check_sandbox,
+    machine.check_sshd,
     apps.check_stickiness,
     apps.check_upstreams,
     apps.check_dns,
@@ -112,7 +113,7 @@ class ServiceQuery:
     async def run(self) -> None:
         self.answers["version"] = (await self._get(routes.get_version()))["ood"]
         self.answers["settings"] = await self._get(routes.get_settings())
-        parts = (self._backups, self._apps, self._connections, self._sandbox)
+        parts = (self._backups, self._apps, self._connections, self._sandbox, self._sshd)
         with self._session.waiting("checking the apps and their backups"):
             await for_each(parts, lambda part: part())
 
@@ -147,6 +148,10 @@ class ServiceQuery:
         with suppress(OodError):
             listed = await self._get(routes.list_connections())
             self.answers["connections"] = listed["connections"]
+
+    async def _sshd(self) -> None:
+        with suppress(OodError):
+            self.answers["ssh_faults"] = (await self._get(routes.list_ssh_faults()))["faults"]
 
     async def _sandbox(self) -> None:
         with suppress(OodError):

@@ -142,6 +142,7 @@ class ServiceAnswers(TypedDict, total=False):
     backups: responses.BackupStatus
     gaps: list[responses.DataGap]
     backups_fault: str
+    ssh_faults: list[responses.SshFault]
     connections: list[responses.ConnectionUsage]
     confinement: responses.SandboxStatus
     cluster: responses.MachineList
@@ -176,6 +177,7 @@ class MachineFacts:
     :ivar has_old_redis: whether a Redis that an earlier ood started has no append-only file.
     :ivar sandbox: the active sandbox protections, from the service.
     :ivar forwarder: the mail server that obeys ``.forward`` in users' homes; may be empty.
+    :ivar ssh_faults: what about sshd concerns the SSH keys, from the service.
     :ivar ssh_users: the users whose accounts allow logins, if there is an SSH server.
     :ivar notify_programs: why each notification program can't be run; empty if it can.
     :ivar node: the path of node, and its version.
@@ -219,6 +221,7 @@ class MachineFacts:
     has_old_redis: bool = False
     sandbox: SandboxStatus | None = None
     forwarder: str = ""
+    ssh_faults: tuple[responses.SshFault, ...] = ()
     ssh_users: frozenset[str] = frozenset()
     notify_programs: Mapping[str, str] = field(default_factory=dict)
     node: tuple[str, str] | None = None

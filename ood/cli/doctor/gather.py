@@ -113,6 +113,7 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         has_old_redis=has_old_redis(home),
         sandbox=msgspec.convert(answers.get("confinement"), SandboxStatus | None),
         forwarder=forwarder.result(),
+        ssh_faults=tuple(answers.get("ssh_faults", ())),
         ssh_users=_ssh_users(),
         backups_fault=answers.get("backups_fault", ""),
         gaps=tuple(answers.get("gaps", ())),

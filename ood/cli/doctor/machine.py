@@ -50,6 +50,16 @@ def check_npm(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "npm", f"npm is not installed; {DOWNLOADED}")
 
 
+def check_sshd(facts: MachineFacts) -> Iterator[CheckResult]:
+    """Check that sshd admits the SSH keys, if there are any, and gives them only their apps."""
+    for fault in facts.ssh_faults:
+        fixes = [Remedy(remedy["text"], remedy["command"]) for remedy in fault["remedies"]]
+        if fault["isUnsafe"]:
+            yield CheckResult(FAIL, "ssh", fault["text"], fixes)
+        else:
+            yield CheckResult(WARN, "ssh", f"SSH keys can't log in: {fault['text']}", fixes)
+
+
 def check_kernel(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the kernel supports TLS offload (kTLS) and, for the load balancer, IPVS."""
     services = bool(facts.document and facts.document.services)

@@ -139,6 +139,19 @@ class AppDeleter:
                 await self._purge(name, user)
         await self._nodes.prune()
 
+    async def purge_deleted(self, name: str) -> None:
+        """Remove the data that an app has kept at its deletion.
+
+        :raises OodError: another app needs it.
+        """
+        async with self._locks.locked(name):
+            if name in self._store.document.apps:
+                raise ConflictError(f"{name} has been added again")
+            await self._check_databases_unshared([name])
+            await self._check_directories_unshared([name])
+            former = self._deps.snapshots.former_settings(name)
+            await self._purge(name, former.user if former else None)
+
     async def _purge(self, name: str, user: str | None) -> None:
         await self.purge_here(name, user)
         await self._machines.purge(name)

@@ -20,6 +20,10 @@ TERMINAL_VARIABLES = ("TERM", "COLORTERM", "NO_COLOR")
 """The only variables of its user that a command gets."""
 APP_VARIABLE = "LC_OOD_APP"
 """Chooses among an SSH key's apps. By default, sshd accepts only the locale's variables."""
+SSH_PORT = 22
+KEY_COMMANDS = (
+    "an SSH key can use ood restart, ood log, ood status, ood database shell and ood database dump"
+)
 NEVER: Final = "never"
 WHEN_IDLE: Final = "idle"
 ALWAYS: Final = "always"
@@ -57,14 +61,22 @@ class SshLogin(msgspec.Struct, frozen=True, kw_only=True):
     :ivar command: what the SSH client has asked for; empty for a shell.
     :ivar app: empty if the client hasn't chosen one.
     :ivar address: the client's IP address.
+    :ivar port: the port to which it has connected.
     """
 
     secret: str
     command: bytes = b""
     app: str = ""
     address: str = ""
+    port: int = SSH_PORT
     env: dict[str, str] = {}
     terminal: bool = False
+
+
+def ssh_options(port: int, app: str) -> str:
+    """Return the options, each after a space, with which ssh and sftp choose a port and an app."""
+    options = "" if port == SSH_PORT else f" -o Port={port}"
+    return f"{options} -o SetEnv={APP_VARIABLE}={app}" if app else options
 
 
 class RunResult(msgspec.Struct, frozen=True, kw_only=True):

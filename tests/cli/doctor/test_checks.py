@@ -130,6 +130,11 @@ DISK_FULL = {
     "silencedUntil": None,
     "machine": "",
 }
+SSH_FAULT = {
+    "text": "sshd is not running",
+    "remedies": [{"text": "start it", "command": "sudo systemctl start ssh"}],
+    "isUnsafe": False,
+}
 CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     # check, what differs from a healthy machine, level, part of the text, part of the fix
     (service.check_redis, {"has_old_redis": True}, WARN, "5 minutes", "restart"),
@@ -178,6 +183,8 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     ),
     (machine.check_open_files_limit, {"open_files": 1024}, FAIL, "1024 files", "ulimit -n"),
     (machine.check_open_files_limit, {"open_files": 20_000}, WARN, "the service", "LimitNOFILE"),
+    (machine.check_sshd, {"ssh_faults": (SSH_FAULT,)}, WARN, "can't log in", "start ssh"),
+    (machine.check_sshd, {"ssh_faults": (SSH_FAULT | {"isUnsafe": True},)}, FAIL, "sshd", "ssh"),
     (machine.check_clock, {"synchronised": False}, WARN, "expired", "timedatectl set-ntp true"),
     (
         service.check_service,

@@ -16,8 +16,10 @@ from twisted.trial.unittest import SkipTest
 from ood.backups import process
 from ood.backups.errors import BackupError, BackupSpaceError
 from ood.common.clock import wall_time
+from ood.model.data.erasure import Erasure
 from tests.backups.quick import KEY, make_repository
 from tests.backups.support import BackupCase
+from tests.backups.test_erasure import SECRET, holds
 from tests.support.backup_servers import PASSWORD, USER, start_rest_server, start_s3_server
 from tests.support.ood import OOD
 from tests.support.ports import free_port
@@ -131,6 +133,29 @@ class ServerTests(BackupCase):
         self.assertEqual(self.snapshots(), backups[1] | backups[2])
         self.assertEqual(len({file.stat().st_uid for file in self.place.rglob("*")}), 1)
         await self.assert_restores(at=(await here.backups.saved("", ""))[-1].name)
+
+    async def erase_an_app(self, *options: str) -> Erasure:
+        await self.here.backups.use(f"{start_rest_server(self, self.top, *options)}/web1", KEY)
+        await self.here.sites.add("gone", {"index.html": SECRET})
+        await self.here.make()
+        await self.here.forget("gone")
+        return await self.here.backups.erase(["gone"], lambda _: None)
+
+    async def test_backups_are_erased_from_a_rest_server(self) -> None:
+        self.assertEqual((await self.erase_an_app()).remnants, ())
+        self.assertFalse(holds(self.place, SECRET))
+        await self.assert_restores()
+
+    async def test_append_only_server_is_told_how_to_erase_backups(self) -> None:
+        [remnant] = (await self.erase_an_app("--append-only")).remnants
+        self.assertIn("is append-only, and keeps 1 backup of gone", remnant.text)
+        command = remnant.remedies[0].command.removeprefix("sudo -u OWNER ")
+        words = command.replace("DIRECTORY", str(self.place)).split()
+        environment = {**os.environ, "RESTIC_PASSWORD": KEY}
+        subprocess.run([*words, "--no-cache", "-q"], env=environment, check=True)
+        self.assertFalse(holds(self.place, SECRET))
+        self.assertEqual((await self.here.backups.erase(["gone"], lambda _: None)).remnants, ())
+        await self.assert_restores()
 
     async def test_truncated_pack_is_called_damage_and_stops_pruning(self) -> None:
         await self.here.backups.use(str(self.place), KEY)

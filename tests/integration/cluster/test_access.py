@@ -46,7 +46,7 @@ class AccessTests(PlacementCase):
         key = one.directory / "ann.pub"
         key.write_text(KEY)
         one.shell("mkdir", "-p", "/run/sshd")  # as while sshd runs
-        one.json("ssh-key", "add", "ann", str(key), "--app", NAME)
+        one.run("ssh-key", "add", "ann", str(key), "--app", NAME)  # status 3 without a running sshd
         installed = two.reach(two.home / "ssh/.ssh/authorized_keys")
         wait_until(lambda: installed.exists() and KEY in installed.read_text(), "server2 has it")
         two.ood("ssh-key", "remove", "ann")

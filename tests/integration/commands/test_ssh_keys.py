@@ -5,17 +5,20 @@ from __future__ import annotations
 import json
 import os
 import pwd
+import re
+import shlex
 import shutil
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
+from select import select
 from typing import Any
 from urllib.request import Request, urlopen
 
 from twisted.trial.unittest import SkipTest
 
 from tests.support import once, sshd
-from tests.support.developers import SECRET, DeveloperCase
+from tests.support.developers import SECRET, SERVER, DeveloperCase
 from tests.support.ood import COMMAND_SECONDS, wait_until
 
 AS_ON_DEBIAN = ("AuthorizedKeysFile=.ssh/authorized_keys", "StrictModes=yes", "AcceptEnv=LC_*")
@@ -126,7 +129,7 @@ class SshTests(SshCase):
         home = self.service.home
         for command in ("echo >>server.js", f"cat {self.secret}", f"cat {home}/ssh-keys.json"):
             self.assertIn("Permission denied", self.ssh(command)[1])
-        self.assertEqual(self.ssh("ood status")[0], 1)
+        self.assertEqual(self.ssh(f"ood status {self.other}")[0], 1)
         as_other = f"-oSetEnv=LC_OOD_APP={self.other}"
         self.assertEqual(self.ssh("cat ~/secret", as_other)[0], 1)
         forwarded = self.client("ssh", "-W", f"127.0.0.1:{self.service.api_port}", "other")
@@ -156,6 +159,99 @@ class SshTests(SshCase):
         self.assertEqual(shell.wait(COMMAND_SECONDS), 1)
         self.assertIn(b"ood is being upgraded", shell.stdout.read())
         wait_until(lambda: self.ssh("true")[0] == 0, "the new service accepts the key")
+
+
+class OodCommandTests(SshCase):
+    def start(self, *apps: str, code: str = "console.log('started');") -> None:
+        (self.source / "server.js").write_text(code + SERVER)
+        for app in apps:
+            self.service.ood("deploy", app, str(self.source))
+        self.service.ood("start", *apps)
+
+    def pids(self, app: str) -> list[int]:
+        return [worker["pid"] for worker in self.api(f"/apps/{app}")["workers"]]
+
+    def wait_for_lines(self, *sessions: Any) -> None:
+        for session in sessions:
+            self.assertTrue(select([session.stdout], [], [], COMMAND_SECONDS)[0])
+            self.assertRegex(session.stdout.readline(), rb"\d\d:\d\d:\d\d")
+
+    def test_key_restarts_and_watches_only_its_app(self) -> None:
+        self.start(self.app, self.other)
+        before, others = self.pids(self.app), self.pids(self.other)
+        status, output = self.ssh("ood restart", "-tt")
+        self.assertEqual(status, 0, output)
+        self.assertIn(self.app, output)
+        self.assertNotEqual(self.pids(self.app), before)
+        restart = next(one for one in self.api("/actions")["actions"] if "Restart" in one["text"])
+        self.assertEqual(restart["by"], {"via": "ssh", "name": "ann"})
+        status, output = self.ssh("ood status --json")
+        self.assertEqual((status, json.loads(output)["name"]), (0, self.app))
+        self.assertNotIn(self.other, output)
+        searched = ("log", self.app, "--since", "1h", "--grep", "worker|start")
+        self.assertIn("started", self.ssh("ood log")[1])
+        self.assertEqual(self.ssh(f"ood {shlex.join(searched)}"), (0, self.service.ood(*searched)))
+        for command in ("restart", "log", "status"):
+            status, output = self.ssh(f"sudo ood {command} {self.other}")
+            self.assertEqual(status, 1)
+            self.assertIn(f"there is no app {self.other}", output)
+        self.assertEqual(self.ssh("ood restart all")[0], 0)
+        self.assertEqual(self.pids(self.other), others)
+        self.assertIn("administrator can use --no-verify", self.ssh("ood restart --no-verify")[1])
+        self.assertIn("can use ood restart, ood log", self.ssh("ood stop")[1])
+        self.service.ood("stop", self.app)
+        self.assertIn("can't start it", self.ssh("ood restart")[1])
+        self.assertEqual(self.pids(self.app), [])
+
+    def test_failed_restart_says_what_needs_the_administrator(self) -> None:
+        code = "if (require('fs').existsSync('themes/broken')) throw Error('bad');"
+        self.start(self.app, code=code)
+        self.ssh("touch themes/broken")
+        status, output = self.ssh("ood restart")
+        self.assertEqual(status, self.service.run("restart", self.app).returncode)
+        self.assertIn("Error: bad", output)
+        advised = {*re.findall(r"[:;] (ood [a-z]+) ", output)} - {"ood log", "ood restart"}
+        self.assertLessEqual(advised, {*re.findall(r"ood [a-z]+", output.splitlines()[-1])})
+
+    def test_followed_log_ends_with_the_keys_access(self) -> None:
+        self.start(self.app, self.other)
+        self.add_key(self.app, self.other)
+        follow = ("ssh", "-q", "other")
+        both = [self.open_session(*follow, f"ood log -f {app}") for app in (self.app, self.other)]
+        self.wait_for_lines(*both)
+        self.add_key(self.app)
+        self.assertEqual([session.wait(COMMAND_SECONDS) for session in both], [1, 1])
+        interrupted = self.open_session("ssh", "-qtt", "other", "ood log -f")
+        removed = self.open_session(*follow, "ood log -f")
+        self.wait_for_lines(interrupted, removed)
+        interrupted.stdin.write(b"\x03")
+        self.assertEqual(interrupted.wait(COMMAND_SECONDS), 130)
+        self.service.ood("ssh-key", "remove", "ann")
+        self.assertEqual(removed.wait(COMMAND_SECONDS), 1)
+        self.assertIn(b"no longer has access", removed.stdout.read())
+
+    def test_shell_says_what_to_type_instead(self) -> None:
+        self.service.ood("start", self.app)
+        self.type(self.open_shell(), "sudo ood restart", f"@{self.app} ood restart".encode())
+        self.assertIn("can use ood restart, ood log", self.ssh("cd themes && ood deploy")[1])
+        status, output = self.ssh("true; ood log --grep 'a b'")
+        *options, target, command = shlex.split(output.splitlines()[-1])[1:]
+        self.assertEqual((status, target), (1, f"{self.user}@{self.app}"))
+        self.assertEqual(shlex.split(command), ["ood", "log", "--grep", "a b"])
+        self.assertEqual(self.ssh(command, *options), (0, ""))
+
+    def test_doctor_repeats_what_adding_a_key_has_found(self) -> None:
+        def found() -> list[str]:
+            findings = json.loads(self.service.run("doctor", "--json").stdout)["findings"]
+            return [one["text"].partition(": ")[2] for one in findings if one["check"] == "ssh"]
+
+        key = str(self.sshd.directory / "user.pub")
+        added = self.service.run("--json", "ssh-key", "add", "ann", key, "--app", self.app)
+        if not (obstacles := json.loads(added.stdout)["obstacles"]):
+            self.skipTest("this machine's own sshd is running")
+        self.assertEqual(found(), obstacles)
+        self.service.ood("ssh-key", "remove", "ann")
+        self.assertEqual(found(), [])
 
 
 class DatabaseTests(SshCase):

@@ -362,6 +362,18 @@ class WebPageTests(
         self.said("other deleted")
         self.assertNotIn("other", self.service.ood("status"))
 
+    def test_erasing_backups_shows_what_remains(self) -> None:
+        (directory := self.service.directory / "erased").mkdir()
+        (directory / "index.html").write_text("hello")
+        self.service.ood("init", "other", "--static", str(directory))
+        self.show("#/apps/other")
+        self.choose("Delete")
+        self.dialog().get_by_label("Type other to confirm").fill("other")
+        self.dialog().get_by_label("Also erase its backups").check()
+        self.button("Delete", self.dialog()).click()
+        self.page.get_by_text("other has its own directory").wait_for()
+        self.assertNotIn("other", self.service.ood("status"))
+
     def test_uploaded_archive_becomes_a_running_app(self) -> None:
         """An uploaded archive becomes a running app; a missing source is flagged."""
         source = write_app(self.service.directory / "sent", "sent")

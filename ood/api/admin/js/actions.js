@@ -130,11 +130,13 @@ export function remove(name) {
   const confirmation = field("name", `Type ${name} to confirm`, textInput());
   const purge = field("purge", "Also remove its releases, data and logs", h("input", { type: "checkbox" }),
     "This includes its databases. ood takes no snapshot, so it can't be undone.");
+  const erase = field("erase", "Also erase its backups", h("input", { type: "checkbox" }), "This can't be undone.");
   dialog({
-    title: `Delete ${name}?`, ok: "Delete", tone: "danger", fields: [confirmation, purge],
+    title: `Delete ${name}?`, ok: "Delete", tone: "danger", fields: [confirmation, purge, erase],
     body: h("p", "This stops the app and removes its settings. The files in its directory are kept. So are its releases, data, databases and logs, unless you remove them too: add it again under this name to get them back, with its access rules."),
     allowed: () => confirmation.control.value === name,
     submit: async () => {
+      if (erase.control.checked) return (await import("./erasure.js")).erase(name, purge.control.checked);
       await request("DELETE", `${appPath(name)}${purge.control.checked ? "?purge=true" : ""}`);
       toast(`${name} deleted`);
       location.hash = "#/";
