@@ -4,9 +4,9 @@ A seed decides the sites and the commands. Some commands fail or are repeated, s
 time, and some meet a killed service or a full disk. They run as in a script: without a terminal,
 and with ``--yes``. After each, failed or not, a model checks four promises:
 
-- Every acknowledged write is there. Only a restore or a developer's migration may drop one, and
-  then prints an undo that brings it back.
-- A stranger is still refused, and was all along.
+- Every acknowledged write or upload is there. Only a restore or a developer's migration may drop
+  one, and then prints an undo that brings it back.
+- A stranger is still refused, and was all along. An SSH key or mail login reaches only its app.
 - Exit status 0 means that what the command said is so.
 - No other site has changed.
 

@@ -9,10 +9,13 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Generator, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
+from tests.integration.promises.keys import Keys
 from tests.integration.promises.model import (
     UNCHANGED,
     BrokenPromiseError,
@@ -46,6 +49,16 @@ class World:
     server: Server
     sites: Mapping[str, Site]
     backups: Backups = field(default_factory=dict)
+    commands: list[Future[None]] = field(default_factory=list)
+    """Those of the present step, one for each move."""
+
+    def is_busy(self) -> bool:
+        """Whether the step's first move is still giving its commands."""
+        return not self.commands[0].done()
+
+    @cached_property
+    def keys(self) -> Keys:
+        return Keys(self.server)
 
     @property
     def place(self) -> str:

@@ -29,6 +29,10 @@ EXCLUDED = {"files": ("cache",), "queue": ("tmp",), "plain": ("uploads",)}
 UNATTENDED = ("bad_setting", "scheduled_update", "scheduled_failure")
 """Actions that make up a third of every fifth seed. Most wait for a schedule's minute."""
 
+UPLOADS = ("upload_in_browser", "upload_over_ssh")
+ACCESS = (*UPLOADS, "restart_over_ssh", "remove_key", "give_mail")
+"""Methods of :class:`.access.AccessActions`, which make up half of another fifth of the seeds."""
+
 MACHINE = {"backup": 3, "check_backup": 1, "new_machine": 0.7}
 EVERY_SITE = {
     "restore": 2,
@@ -109,6 +113,7 @@ class Step:
 class Plan:
     shapes: tuple[Shape, ...]
     steps: tuple[Step, ...]
+    has_access: bool = False
 
 
 def plan(seed: int) -> Plan:
@@ -128,6 +133,8 @@ def plan(seed: int) -> Plan:
     steps = [_with_broken_pages(_with_renames(_with_clones(step, deployed))) for step in steps]
     if seed % 5 == 4:
         return _with_unattended(chance, shapes, steps)
+    if seed % 5 == 1:
+        return _with_access(chance, shapes, steps)
     return Plan(shapes, tuple(steps))
 
 
@@ -138,6 +145,29 @@ def _with_unattended(chance: random.Random, shapes: Sequence[Shape], steps: list
         action = chance.choice(UNATTENDED) if shape.from_git else "bad_setting"
         steps.insert(index, Step((Move(action, shape.name, chance.random()),)))
     return Plan(tuple(shapes), tuple(steps))
+
+
+def _with_access(chance: random.Random, shapes: Sequence[Shape], steps: list[Step]) -> Plan:
+    mail = ("env.SITE_MAIL", "{smtp.password}")
+    shapes = [replace(shape, settings=(*shape.settings, mail)) for shape in shapes]
+    offers = [
+        (action, shape)
+        for shape in shapes
+        for action in ACCESS
+        if not shape.static
+        and (shape.upload_stores or action not in UPLOADS)
+        and ((shape.confined and not shape.directory) or action in {UPLOADS[0], "give_mail"})
+    ]
+    for index in range(1, 2 * STEPS, 2):
+        action, shape = chance.choice(offers)
+        move, trouble = Move(action, shape.name, chance.random()), weighted(chance, TROUBLES)
+        if action in UPLOADS and chance.random() < 0.5:
+            first = Move("update" if shape.deployed else "restart", shape.name, chance.random())
+            steps.insert(index, Step((first, move), BESIDE))
+        else:
+            trouble = trouble if trouble in {KILL, FULL_DISK} else ""
+            steps.insert(index, Step((move,), trouble, chance.random(), chance.random()))
+    return Plan(tuple(shapes), tuple(steps), has_access=True)
 
 
 def _with_broken_pages(step: Step) -> Step:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.integration.commands.transcript import Transcript
+from tests.integration.promises.access import AccessActions, mail_leaks
 from tests.integration.promises.actions import RENAMED, Action, Actions, World
 from tests.integration.promises.model import UNCHANGED, BrokenPromiseError, Data, Observation
 from tests.integration.promises.plan import FULL_DISK, KILL, KILLS, MACHINE, Move, Plan, Step, plan
@@ -19,6 +20,7 @@ from tests.integration.promises.server import RECOVERY_SECONDS, Server
 from tests.integration.promises.shapes import Shape
 from tests.integration.promises.sites import PSQL, Site
 from tests.integration.promises.terminal import Terminal
+from tests.support import sshd
 from tests.support.machines import Machine, why_not
 from tests.support.ood import PATIENCE_SECONDS, wait_until
 
@@ -76,6 +78,7 @@ class Player:
         """Return what this machine lacks for a seed; "" if nothing."""
         stores = {store for shape in cls.plan(seed).shapes for _, store in shape.places()}
         needed = [program for store in sorted(stores) for program in PROGRAMS.get(store, ())]
+        needed += ("ssh", sshd.PROGRAM or "sshd") if cls.plan(seed).has_access else ()
         return why_not(*cls.programs, *needed)
 
     def summary(self) -> str:
@@ -139,7 +142,7 @@ class Player:
 
     def _actions(self, step: Step, move: Move, when: str) -> Actions:
         terminal = Terminal(self._server, self._sites, self._transcript, step.trouble)
-        return Actions(self._world, terminal, self._sites[move.site], move.pick, when)
+        return AccessActions(self._world, terminal, self._sites[move.site], move.pick, when)
 
     def _play(self, step: Step, when: str) -> list[str]:
         """Run a step; return the promises that it broke."""
@@ -167,6 +170,11 @@ class Player:
                     action.send(seen)
             except BrokenPromiseError as error:
                 reasons.append(str(error))
+        if self._plan.has_access:
+            reasons += (
+                *self._world.keys.leaks(self._sites),
+                *mail_leaks(self._server, self._sites),
+            )
         if step.trouble == FULL_DISK:
             for site in self._sites.values():
                 site.history.disk_was_full()
@@ -178,7 +186,8 @@ class Player:
         usual = self._durations.get(name) or statistics.median(self._durations.values() or [0])
         delay = step.moment * usual
         began = time.monotonic()
-        commands = [self._threads.submit(next, action) for action in actions]
+        commands = self._world.commands = []
+        commands.extend(self._threads.submit(next, action) for action in actions)
         self._disturb(step, commands, delay)
         wait(commands)
         if not step.trouble:

@@ -11,6 +11,7 @@ from tests.integration.promises.playing import Player
 
 SEEDS = (2898, 110, 1630, 2647, 2762, 2674)
 NEIGHBOURS, DIRECTORIES, UPLOADS, PARTS, MARIADB, UNATTENDED = SEEDS
+ACCESS = 6986
 STEPS = 12
 """The steps of each seed that the tests play."""
 MONGODB, MONGODB_STEPS = -2670, 5

@@ -85,6 +85,11 @@ class Shape:
         return any(store not in ENGINES for _, store in self.places())
 
     @property
+    def upload_stores(self) -> list[str]:
+        """The directories of its first app."""
+        return [store for store in self.stores if store not in {*ENGINES, "sqlite", MEMORY}]
+
+    @property
     def all_stores(self) -> frozenset[str]:
         return frozenset(f"{app}:{store}" for app, store in self.places()) | self.code_stores
 

@@ -27,6 +27,8 @@ OWNER = "www-data"
 OFFICE = "192.0.2.0/24"
 """Only its visitors may see each site's page ``staff``; the clients are strangers."""
 STAFF_PAGE = "for staff only"
+MAIL_PASSWORD = "mail-password-of-"
+"""Followed by the app's name."""
 FIRST_PAUSE_SECONDS, PAUSE_GROWTH = 0.05, 1.08
 """Clients slow down during a step, so that a slow machine gets few more writes than a fast one."""
 
@@ -53,6 +55,7 @@ class Site:
         self.link_target = server.disk / "pictures" / shape.name
         self._server = server
         self._acknowledged: set[int] = set()
+        self._written: set[Entry] = set()
         self._numbers = itertools.count(1)
         self._places = itertools.cycle(list(shape.places()))
 
@@ -200,6 +203,8 @@ class Site:
             return self._server.ask_clone(clone + app.removeprefix(self.name), app, path, body)
 
         data = self._read(ask)
+        if MAIL_PASSWORD.encode() in ask(self.name, "credentials").body:
+            raise BrokenPromiseError(f"the clone of {self.name} has a mail login")
         for app, store in self.shape.places():
             if not self._write(ask, app, store, next(self._numbers)):
                 raise BrokenPromiseError(f"the clone of {app} can't write to {store}")
@@ -238,10 +243,21 @@ class Site:
             self._acknowledged.add(number)
         return acknowledged
 
+    def upload(self, send: Callable[[str, bytes], bool]) -> bool:
+        """Upload a file to each of its directories during a step; return whether any arrived."""
+        accepted = False
+        for store in self.shape.upload_stores:
+            number = next(self._numbers)
+            if send(f"{store}/{number}.txt", shapes.text(number).encode()):
+                self._acknowledged.add(number)
+                self._written.add(Entry(f"{self.name}:{store}", number))
+                accepted = True
+        return accepted
+
     @contextmanager
     def visited(self) -> Iterator[set[Entry]]:
         """Have a client write during the block; afterwards the set has the acknowledged writes."""
-        written: set[Entry] = set()
+        written = self._written = set()
         over = threading.Event()
 
         def visit() -> None:

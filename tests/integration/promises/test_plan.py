@@ -8,9 +8,10 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.integration.promises.access import AccessActions
 from tests.integration.promises.actions import Actions
 from tests.integration.promises.plan import TROUBLES, plan
-from tests.integration.promises.seeds import SEEDS, STEPS
+from tests.integration.promises.seeds import ACCESS, SEEDS, STEPS
 from tests.integration.promises.shapes import GROUPS
 
 ROOT = Path(__file__).parents[3]
@@ -33,4 +34,6 @@ class PlanTests(SynchronousTestCase):
             {move.action for step in steps for move in step.moves},
             {name for name in vars(Actions) if not name.startswith("_")},
         )
+        access = {move.action for step in plan(ACCESS).steps[:STEPS] for move in step.moves}
+        self.assertLessEqual({name for name in vars(AccessActions) if name[0] != "_"}, access)
         self.assertEqual({step.trouble for step in steps}, set(TROUBLES))
