@@ -61,6 +61,7 @@ class AppStateSubsystem:
         self.builds = BuildRecorder(
             home / BUILDS_DIRECTORY,
             lambda name: name in store.document.apps,
+            base.clock,
         )
         self.intrusions = IntrusionMonitor(
             home / ALERTS_DIRECTORY,

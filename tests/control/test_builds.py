@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.records.builds import BUILDS_KEPT, BuildRecorder
@@ -23,7 +24,8 @@ class BuildsTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.apps: set[str] = set()
         self.place = Path(self.mktemp())
-        self.builds = BuildRecorder(self.place, self.apps.__contains__)
+        self.clock = Clock()
+        self.builds = BuildRecorder(self.place, self.apps.__contains__, self.clock)
         self.told: list[Step] = []
 
     def begin(self, app: str = "shop", *lines: str) -> tuple[Deferred[AppStatus], Deferred[None]]:
@@ -41,6 +43,13 @@ class BuildsTests(SynchronousTestCase):
 
         order = DeployOrder(source="https://ann:secret@git.example/shop.git", ref="main")
         return self.builds.record(app, order, self.told.append, work), gate
+
+    def test_duration_includes_the_silence_before_a_failure(self) -> None:
+        result, gate = self.begin()
+        self.clock.advance(31)
+        gate.errback(WorkerError("it doesn't listen"))
+        self.failureResultOf(result, WorkerError)
+        self.assertEqual(self.builds.listed("shop")[0].elapsed_ms, 31_000)
 
     def test_output_after_the_end_of_a_build_is_dropped(self) -> None:
         reporters = []

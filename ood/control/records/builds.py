@@ -14,10 +14,11 @@ from typing import BinaryIO
 
 import msgspec
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
 from ood.common.atomic import replace_file
-from ood.common.clock import next_timestamped_name, to_rfc3339, wall_time
+from ood.common.clock import next_timestamped_name, reactor_clock, to_rfc3339, wall_time
 from ood.deploy.core.releases import RELEASES_KEPT
 from ood.errors import (
     NotFoundError,
@@ -73,8 +74,9 @@ class _Recording:
     :param directory: the directory of the app's builds.
     """
 
-    def __init__(self, build: Build, directory: Path) -> None:
+    def __init__(self, build: Build, directory: Path, clock: IReactorTime) -> None:
         self.build = build
+        self._clock, self._began = clock, clock.seconds()
         self.followers: list[Callable[[bytes], None]] = []
         self._directory = directory
         self._log: BinaryIO | None = None
@@ -101,7 +103,10 @@ class _Recording:
         if isinstance(error, WorkerError) and not isinstance(error, ReleaseError):
             for text in error.log:
                 self.take(Step(step=self.build.step, elapsed_ms=self.build.elapsed_ms, line=text))
-        self.build = msgspec.structs.replace(self.build, state=state, release=release)
+        elapsed_ms = max(round((self._clock.seconds() - self._began) * 1000), self.build.elapsed_ms)
+        self.build = msgspec.structs.replace(
+            self.build, state=state, release=release, elapsed_ms=elapsed_ms
+        )
         if error is not None:
             self.build = msgspec.structs.replace(
                 self.build,
@@ -132,7 +137,10 @@ class BuildRecorder:
     :param is_app: whether there is an app of this name.
     """
 
-    def __init__(self, directory: Path, is_app: Callable[[str], bool]) -> None:
+    def __init__(
+        self, directory: Path, is_app: Callable[[str], bool], clock: IReactorTime | None = None
+    ) -> None:
+        self._clock = clock or reactor_clock()
         self._directory = directory
         self._is_app = is_app
         # By app and build: a security update goes on while the next build may begin.
@@ -201,7 +209,7 @@ class BuildRecorder:
             ref=order.ref or "",
             by=_sender(order),
         )
-        return _Recording(build, self._directory / app)
+        return _Recording(build, self._directory / app, self._clock)
 
     def _ended(self, build: Build) -> None:
         if build.state != CANCELLED and not self._is_app(build.app):

@@ -386,7 +386,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar by: who started it; null if unknown.
     :ivar commit: what was checked out; null if unknown.
     :ivar step: the current or last step.
-    :ivar elapsed_ms: milliseconds until that step's last message.
+    :ivar elapsed_ms: its duration in milliseconds; while it runs, until its last message.
     :ivar release: the release that the app ran at the end; empty before, and after a failure.
     :ivar reason: why it failed, for people.
     :ivar hint: details and remedies in one line; builds by older versions have only this.
