@@ -19,7 +19,7 @@ from twisted.web.resource import IResource
 from ood.api.browser import SAFE_METHODS, actor_of, apply_of, origin_of
 from ood.api.operation import ActionTemplate, Operation
 from ood.api.operations.apps import PURGE_QUERY
-from ood.api.outcomes import Outcome
+from ood.api.outcomes import Outcome, Response
 from ood.api.requests import peek_body, read_query
 from ood.api.responses import WebRequest, error_body
 from ood.api.router import Handler
@@ -66,14 +66,16 @@ def with_action_log(log: ActionLog, operation: Operation, handler: Handler) -> H
         if actor_of(request) is None:
             with caused_by(Cause(actor, action_line(text), apply_of(request))):
                 return await handler(request, **parameters)
-        action = log.begin(operation.name, text, apps, actor)
+        action = log.begin(operation.name, text, apps, actor, template.target(body, {}))
         ended: Outcome = (INTERRUPTED, "")
         try:
             with caused_by(Cause(actor, action.text, apply_of(request))):
                 result = await handler(request, **parameters)
-            ended = _outcome(template, getattr(request, "last_line", result))
+            response = _plain(getattr(request, "last_line", result))
+            ended = _outcome(template, response)
+            action = msgspec.structs.replace(action, target=template.target(body, response))
         except OodError as error:
-            ended = _outcome(template, error_body(error))
+            ended = _outcome(template, _plain(error_body(error)))
             raise
         except Exception:
             ended = FAILED, "ood's log has the details"
@@ -127,8 +129,11 @@ def _describe(
     return template.text.format_map(words), apps
 
 
-def _outcome(template: ActionTemplate, answer: object) -> Outcome:
-    plain = msgspec.to_builtins(answer) if isinstance(answer, dict | msgspec.Struct) else {}
+def _plain(answer: object) -> Response:
+    return msgspec.to_builtins(answer) if isinstance(answer, dict | msgspec.Struct) else {}
+
+
+def _outcome(template: ActionTemplate, plain: Response) -> Outcome:
     match plain:
         case {"error": {"code": code, "message": message, **fields}}:
             if code in REFUSALS:

@@ -17,6 +17,7 @@ from ood.api.responses import WebRequest
 from ood.api.streams import ResponseStream
 from ood.api.types import PREFIX
 from ood.errors import UnavailableError
+from ood.model.monitoring.actions import RollbackTarget
 
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
@@ -89,6 +90,7 @@ class ActionTemplate:
     :ivar outcome: derives the action's outcome from a successful response.
     :ivar loads_data: whether errors may quote data, which read-only users must not see.
     :ivar app_key: the body's key with the app that the line belongs to, instead of the path's.
+    :ivar target: derives a rollback's target from the unchecked body and the response so far.
     """
 
     text: str = ""
@@ -96,6 +98,9 @@ class ActionTemplate:
     _: KW_ONLY
     loads_data: bool = False
     app_key: str = ""
+    target: Callable[[outcomes.Response, outcomes.Response], RollbackTarget | None] = (
+        outcomes.no_target
+    )
 
 
 @dataclass(frozen=True)

@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 
-from ood.events.action_log import describe_gaps
+from ood.events.action_log import action_line, describe_gaps
 from ood.model.data.snapshots import DataGap
-from ood.model.monitoring.actions import DONE, FAILED
+from ood.model.monitoring.actions import DONE, FAILED, RollbackTarget
 
 Response = Mapping[str, Any]
 """A successful response, as JSON values; for a stream, its last line."""
@@ -53,6 +53,18 @@ def of_rollback(response: Response) -> Outcome:
         case {"release": str(release)} if release:
             return DONE, f"release {release}"
     return DONE, ""
+
+
+def no_target(_body: Response, _response: Response) -> None:
+    """Return the target of any action but a rollback."""
+
+
+def rollback_target(body: Response, response: Response) -> RollbackTarget:
+    """Return the release that a rollback has reached, or else the one that it was asked for."""
+    return RollbackTarget(
+        release=action_line(str(response.get("release") or body.get("release") or "")),
+        snapshot=action_line(str(body.get("copy") or "")),
+    )
 
 
 def of_snapshot(response: Response) -> Outcome:

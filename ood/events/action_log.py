@@ -37,6 +37,7 @@ from ood.model.monitoring.actions import (
     RUNNING,
     Action,
     Actor,
+    RollbackTarget,
 )
 
 ACTIONS_KEPT = 5000
@@ -149,9 +150,16 @@ class ActionLog(Service):
 
     # -- writing
 
-    def begin(self, kind: str, text: str, apps: Sequence[str], by: Actor) -> Action:
+    def begin(
+        self,
+        kind: str,
+        text: str,
+        apps: Sequence[str],
+        by: Actor,
+        target: RollbackTarget | None = None,
+    ) -> Action:
         """Add a running action, which the caller has to :meth:`end` or :meth:`discard`."""
-        action = replace(self._new(kind, text, apps, by), outcome=RUNNING)
+        action = replace(self._new(kind, text, apps, by), outcome=RUNNING, target=target)
         self._running[action.id] = action
         self._put(action)
         return action
@@ -160,7 +168,8 @@ class ActionLog(Service):
         del self._running[action.id]
         if len(action.apps) == 1:
             detail = detail.removeprefix(f"{action.apps[0]}: ")
-        self._put(replace(action, outcome=outcome, detail=action_line(detail)))
+        ended = to_rfc3339(self._now())
+        self._put(replace(action, outcome=outcome, detail=action_line(detail), ended=ended))
 
     def end_everywhere(self, action: Action, detail: str, app: str | None) -> None:
         """End a successful change, once the other machines of a cluster have been asked about it.

@@ -16,15 +16,15 @@ from ood.errors import DataReplacedError, OodError
 from ood.events.action_log import ActionLog
 from ood.model.data.backups import RestoreResult
 from ood.model.data.snapshots import DataGap, ReplacementResult
-from ood.model.monitoring.actions import API, Actor
+from ood.model.monitoring.actions import API, Action, Actor, RollbackTarget
 
 GAPS = (DataGap(app="shop", text="its uploads"),)
 INCOMPLETE = "not complete: shop: its uploads"
 
 
 class OutcomeTests(SynchronousTestCase):
-    def lines(self, name: str, answer: object, body: bytes = b"") -> list[tuple[str, str]]:
-        """Return outcome and detail of the lines for an operation that gives this answer."""
+    def actions(self, name: str, answer: object, body: bytes = b"") -> list[Action]:
+        """Return the lines for an operation that gives this answer."""
         log = ActionLog(Path(self.mktemp()))
         request: Any = SimpleNamespace(
             actor=Actor(API), content=BytesIO(body), args={}, getHeader=lambda _: "application/json"
@@ -42,7 +42,21 @@ class OutcomeTests(SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(ask()).addErrback(lambda f: f.trap(OodError)))
         actions = self.successResultOf(log.newest(10))
         self.successResultOf(log.stopService())
-        return [(action.outcome, action.detail) for action in actions]
+        return actions
+
+    def lines(self, name: str, answer: object, body: bytes = b"") -> list[tuple[str, str]]:
+        return [(action.outcome, action.detail) for action in self.actions(name, answer, body)]
+
+    def test_rollback_records_its_target_and_end(self) -> None:
+        for answer, body, target in (
+            ({"release": "r1"}, b"{}", RollbackTarget(release="r1")),
+            ({"release": ""}, b'{"release": "cwd"}', RollbackTarget(release="cwd")),
+            ({"release": "r1"}, b'{"copy": "s1"}', RollbackTarget(release="r1", snapshot="s1")),
+            (OodError("it crashed"), b'{"release": "r2"}', RollbackTarget(release="r2")),
+        ):
+            (action,) = self.actions("rollback_app", answer, body)
+            self.assertEqual(action.target, target)
+            self.assertGreaterEqual(action.ended, action.time)
 
     def test_partial_restore_or_load_has_failed(self) -> None:
         restored = RestoreResult(time="", sites=("shop",), unrestored=GAPS)

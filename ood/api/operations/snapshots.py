@@ -54,11 +54,11 @@ ROLLBACK = RequestBody(
 
 
 def _rollback_action(body: Mapping[str, Any]) -> ActionTemplate:
-    if body.get("copy"):
-        return ActionTemplate(
-            "Restore the snapshot {copy} of {app}", outcomes.of_rollback, loads_data=True
-        )
-    return ActionTemplate("Roll back {app}", outcomes.of_rollback)
+    restores = bool(body.get("copy"))
+    text = "Restore the snapshot {copy} of {app}" if restores else "Roll back {app}"
+    return ActionTemplate(
+        text, outcomes.of_rollback, loads_data=restores, target=outcomes.rollback_target
+    )
 
 
 class SnapshotHandlers(AppChangeHandlers):

@@ -605,10 +605,16 @@ if TYPE_CHECKING:
         detail: str
         times: int
         machine: str
+        ended: NotRequired[str]
+        target: NotRequired[RollbackTarget | None]
 
     class Actor(TypedDict):
         via: str
         name: str
+
+    class RollbackTarget(TypedDict):
+        release: str
+        snapshot: str
 
     class Log(TypedDict):
         lines: list[LogLine]

@@ -32,6 +32,17 @@ def origin_headers(actor: Actor | None, apply: str) -> dict[str, str]:
     return {ACTOR_HEADER: f"{actor.via}:{quote(actor.name)}", APPLY_HEADER: apply} if actor else {}
 
 
+class RollbackTarget(msgspec.Struct, frozen=True, kw_only=True):
+    """What a rollback returns to.
+
+    :ivar release: a release, or ``cwd`` for the app's own directory; empty if unknown.
+    :ivar snapshot: empty if the data stays as it is.
+    """
+
+    release: str = ""
+    snapshot: str = ""
+
+
 class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An entry in the history of actions: what was done, by whom, and with what outcome.
 
@@ -45,6 +56,8 @@ class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar detail: its result, or why it failed; may be empty.
     :ivar times: how often it has happened in short succession.
     :ivar machine: in a cluster, the machine that recorded it.
+    :ivar ended: when it ended, RFC 3339 in UTC; empty for an event, or if unknown.
+    :ivar target: that of the first of ``apps``; null unless it is a rollback.
     """
 
     id: int
@@ -57,3 +70,5 @@ class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     detail: str = ""
     times: int = 1
     machine: str = ""
+    ended: str = ""
+    target: RollbackTarget | None = None

@@ -138,6 +138,12 @@ class WatchTests(WatchCase):
         self.successResultOf(waiting)
         self.assertEqual((self.verdict().state, self.clock.getDelayedCalls()), ("passed", []))
 
+    def test_history_names_the_target_of_an_automatic_rollback(self):
+        self.successResultOf(self.deploy())
+        self.visit(500)
+        (action,) = self.successResultOf(self.actions.newest(5, APP, "Roll back"))
+        self.assertEqual((action.outcome, action.target.release), ("done", self.good))
+
     def test_route_that_never_responds_fails_the_wait(self):
         waiting = self.deploy(wait=True)
         self.unanswered.append("GET /cart doesn't respond.")
