@@ -50,9 +50,9 @@ PLACES = {
     "deploy": (RELEASES, "Deploy"),
     "update": (RELEASES, "Deploy"),
     "audit": (RELEASES, "Scan now"),
-    "rollback": (RELEASES, "Roll back to old"),
-    "releases": (RELEASES, "release old"),
-    "snapshots list": (RELEASES, "20260102-030405"),
+    "rollback": (RELEASES, "Roll back to Version 1.0"),
+    "releases": (RELEASES, "Version 1.0"),
+    "snapshots list": (RELEASES, "ID 20260102-030405"),
     "snapshots take": (RELEASES, "Take a snapshot"),
     "snapshots remove": (RELEASES, "Remove the snapshot 20260102-030405"),
     "log": ("#/apps/shop/log", "Search the log"),
@@ -181,7 +181,7 @@ TARGET = {"id": "1", "kind": "command", "target": "/bin/true", "events": [], "ap
 SERVER = {"id": "one", "host": "10.0.0.2", "port": 5432, "forwarder": "r", "weight": 1}
 SERVICE = {"id": "db", "type": "tcp", "host": "10.0.0.1", "port": 5432, "scheduler": "wlc"}
 ANSWERS: dict[str, Any] = {
-    "**/shop/releases": {"releases": [{"name": "old", "time": "2026-01-02T03:04:05Z"}]},
+    "**/shop/releases": {"releases": [{"name": "old", "time": COPY["time"], "version": "1.0"}]},
     "**/shop/copies": {"copies": [{**COPY, "gaps": []}]},
     "**/certificates": {"certificates": [CERTIFICATE]},
     "**/databases": {"databases": [DATABASE]},

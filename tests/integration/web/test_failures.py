@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from tests.integration.web.test_remedies import CheckedCase
@@ -11,6 +12,7 @@ from tests.support.webpage import write_app
 if TYPE_CHECKING:
     from playwright.sync_api import Locator
 
+SECONDS = re.compile(r"^\d+ s$")
 BREAKS = {"env.NODE_OPTIONS": "--require /no/such/module"}
 
 
@@ -51,6 +53,15 @@ class FailureTests(CheckedCase):
         self.commit("new")
         self.service.ood("update", "blog")
         notice.wait_for(state="detached")
+
+    def test_failed_deployment_shows_its_duration_only_in_its_row(self) -> None:
+        self.show("#/apps/shop/releases")
+        self.deploy(write_app(self.service.directory / "bad", "", {"build": "exit 3"}), build=True)
+        self.row("bad").filter(has_text="failed").get_by_text(SECONDS).wait_for()
+        self.page.locator(".job .badge", has_text="failed").wait_for()
+        self.assertEqual(
+            self.page.locator(".job").get_by_text(SECONDS).filter(visible=True).count(), 0
+        )
 
     def test_app_that_is_down_has_the_listed_cause_on_every_page(self) -> None:
         source = write_app(self.service.directory / "keyed", "works")

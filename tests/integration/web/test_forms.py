@@ -167,7 +167,7 @@ class FormTests(WebPageCase):
         self.labelled("Branch, tag or commit").fill(old)
         self.labelled("Branch, tag or commit").press("Enter")
         self.said("versions: built, but not started")
-        self.page.get_by_role("row").get_by_text(f"{old} Say old").wait_for()
+        self.page.get_by_role("row").filter(has_text="Say old").get_by_text(old).wait_for()
         first = self.page.get_by_role("row").filter(has_text="Say new")
         first.locator("button:enabled:visible", has_text="Roll back").click()
         self.button("Roll back", self.dialog()).click()

@@ -23,7 +23,8 @@ NEEDS_ROOT = None if os.geteuid() == 0 else "only root can give an app its own u
 LABELS = "(buttons) => buttons.map((button) => button.textContent || button.title)"
 ROWS = """
 async (lists) => (await import("/ui/js/deployment-rows.js")).deploymentRows(...lists)
-  .map((row) => [row.build, row.release, row.snapshot].map((part) => part?.name ?? "-").join(" "))
+  .map((row) => [row.build ?? row.rollback, row.release, row.snapshot])
+  .map((parts) => parts.map((part) => part?.name ?? "-").join(" "))
 """
 
 
@@ -66,6 +67,12 @@ class TeamCase(WebPageCase):
 
     def row(self, text: str) -> Locator:
         return self.page.get_by_role("row").filter(has_text=text)
+
+    def expand(self, text: str) -> Locator:
+        """Open the details of a deployment or rollback, and return its row."""
+        row = self.row(text).first
+        row.get_by_role("button", expanded=False).first.click()
+        return row
 
     def fact(self, label: str) -> Locator:
         return self.page.locator(f"dt:text-is('{label}') + dd:visible")
@@ -131,16 +138,15 @@ class AppTests(TeamCase):
         self.check_view()
         self.show("#/apps/news/releases")
         self.button("Take a snapshot").click()
-        self.row("taken manually").wait_for()
+        self.page.get_by_role("listitem").filter(has_text="taken manually").wait_for()
         self.check_view()
-        states = self.page.locator(
-            ".deployments td[data-label=Verdict] .badge:first-child"
-        ).all_inner_texts()
-        self.assertEqual(states, ["failed", "current", "built"])
-        self.row("Say new").get_by_role("button", name="Remove the snapshot").click()
+        states = self.page.locator(".deployments td.state").all_text_contents()
+        self.assertRegex(" ".join(states), "^failed (watching|ready) ready$")
+        self.row("Say new").get_by_text("Current").wait_for()
+        self.expand("Say new").get_by_role("button", name="Remove the snapshot").click()
         self.submit("Remove")
         self.row("before the update").wait_for(state="detached")
-        self.row("missing").get_by_role("button", name="Output").click()
+        self.expand("missing").get_by_role("button", name="Show output").click()
         self.dialog().locator(".error", has_text="missing").wait_for()
         self.check_view()
 
@@ -153,6 +159,12 @@ class AppTests(TeamCase):
                 **more,
             }
 
+        def rollback(minute: int, name: str, via: str) -> dict[str, object]:
+            ended = at(minute + 2, name)["time"]
+            return {**at(minute, name), "ended": ended, "by": {"via": via}}
+
+        rollbacks = [rollback(56, "auto", "ood"), rollback(45, "back", "page")]
+        of_deleted_app = {**at(10, "gone"), "time": "2025-01-02T03:04:05Z", "by": {"via": "page"}}
         builds = [
             at(40, "b3", release="r2"),
             at(30, "b2", release="r2"),
@@ -160,13 +172,19 @@ class AppTests(TeamCase):
         ]
         releases = [at(31, "r2"), at(10, "r1")]
         snapshots = [
+            at(55, "s6", kind="replaced"),
+            at(46, "s5", kind="replaced"),
+            at(44, "s4", kind="replaced"),
             at(41, "s3", kind="manual"),
             at(31, "s2", kind="update"),
             at(25, "s1", kind="update"),
         ]
         self.assertEqual(
-            self.page.evaluate(ROWS, [builds, releases, snapshots]),
-            ["- - s3", "b3 - -", "b2 r2 s2", "- - s1", "b1 - -", "- r1 -"],
+            self.page.evaluate(ROWS, [builds, releases, snapshots, [*rollbacks, of_deleted_app]]),
+            [
+                *("auto - s6", "back - s5", "- - s4", "- - s3", "b3 - -"),
+                *("b2 r2 s2", "- - s1", "b1 - -", "- r1 -"),
+            ],
         )
 
     def test_clone_without_isolation_needs_consent(self) -> None:
@@ -304,10 +322,13 @@ class LimitedAccessTests(TeamCase):
         self.assertEqual(self.dialog().get_by_role("checkbox").count(), 0)
         self.submit("Roll back")
         self.said("blog now runs")
+        self.row("Rollback to Say old").get_by_role("cell", name="dev", exact=True).wait_for()
+        self.expand("Say new").get_by_role("button", name="Show output").wait_for()
+        self.assertEqual(self.fact("Snapshot").get_by_role("button").count(), 0)
         self.check_view()
         self.button("More actions").click()
         self.assertEqual(self.page.get_by_role("menuitem").all_inner_texts(), ["Restart"])
-        allowed = {"More actions", "Restart blog", "Deploy", "Roll back", "Output"}
+        allowed = {"More actions", "Restart blog", "Deploy", "Roll back"}
         allowed |= {"Record a CPU profile", "Download report", "Recent runs"}
         allowed |= {"Add a variable", "Add cron job", "Add background worker"}
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
@@ -319,6 +340,9 @@ class LimitedAccessTests(TeamCase):
         self.row("viewer of blog").wait_for()
         self.page = self.log_in("dev")
         self.assertEqual(self.controls(), {"Download report", "Recent runs"})
+        self.show("#/apps/blog/releases")
+        self.expand("Say new").get_by_text("before the update").wait_for()
+        self.assertEqual(self.row("Say new").get_by_role("button").count(), 1)
         self.check_view()
 
     def test_token_works_until_it_is_revoked(self) -> None:

@@ -77,7 +77,7 @@ export const rollback = (name, release, label) =>
   runAction(name, "Rolling back", switchedTo(label), () => postWithSteps(name, "Rolling back", "rollback", { release }), "code");
 
 export function restoreSnapshot(name, snapshot) {
-  const done = snapshot.partial ? `has its earlier ${snapshot.filesOnly ? "files" : "database"}` : switchedTo(`${snapshot.release || "cwd"} with its earlier data`);
+  const done = snapshot.partial ? `has its earlier ${snapshot.filesOnly ? "files" : "database"}` : switchedTo(`${snapshot.release || "from its own directory"} with its earlier data`);
   const attempt = (overwrite) => postWithSteps(name, "Restoring", "rollback", { copy: snapshot.name, overwrite });
   return runAction(name, "Restoring", done, () => unlessUnsafe("Restore", attempt), "code");
 }

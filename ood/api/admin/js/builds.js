@@ -206,7 +206,7 @@ export function jobView(app, { isAboveList = false } = {}) {
       if (!job) return;
       if (job.readOnly) Object.assign(job, { steps: current ? [{ step: current.step, at: current.elapsedMs }] : job.steps, ended: current?.state === "running" ? "" : current?.state ?? "succeeded" });
       state.set(...outcome(job, apps.get(app)));
-      text(time, duration(elapsed(job)));
+      show(text(time, duration(elapsed(job))), !isBrief);
       body.draw(isBrief ? { ...job, steps: [], lines: job.failure ? job.lines : [] } : job);
       show(cancel, !job.ended);
     },

@@ -1,112 +1,85 @@
-// The list of an app's deployments, each with its output, release and snapshot.
+// An app's deployments and rollbacks, and below them the snapshots that belong to neither.
 
 import * as actions from "./actions.js";
 import { appPath, request, rights } from "./api.js";
-import { outcome, showOutput } from "./builds.js";
-import { deployDialog } from "./deploy-dialog.js";
-import { deploymentRows } from "./deployment-rows.js";
-import { h, show, text } from "./dom.js";
-import { who } from "./events.js";
-import { showLoadError, tryAction } from "./failures.js";
-import { commitId, dateTime, duration, escapeControls } from "./format.js";
-import { apps, builds as runningBuilds, redraw, reloadOn } from "./live.js";
-import { forRole } from "./role-text.js";
-import { OWN_DIRECTORY, rollbackDialog } from "./rollback-dialog.js";
+import { OWN_DIRECTORY, deploymentRows } from "./deployment-rows.js";
+import { deploymentTable } from "./deployment-table.js";
+import { describeRows } from "./deployment-text.js";
+import { List, h, show, text } from "./dom.js";
+import { showLoadError } from "./failures.js";
+import { apps, builds as runningBuilds, link, redraw, reloadOn } from "./live.js";
+import { rollBack } from "./rollback-dialog.js";
 import { snapshotView, takeSnapshot } from "./snapshots.js";
-import { badge, button, customCell, empty, grid } from "./ui.js";
-import { isPending, verdictView } from "./verdict.js";
+import { button, empty } from "./ui.js";
+import { isPending } from "./verdict.js";
 
 /** No event announces the end of a dump in the background, or a verdict. */
 const IN_PROGRESS_RELOAD_MS = 2000, VERDICT_RELOAD_MS = 10_000;
+/** As many as there are builds on record. */
+const ROLLBACKS_MAX = 20;
 
-function description({ build, release }) {
-  if (!build && !release) return "Snapshot only";
-  const { source, commit, ref, version } = release ?? build;
-  const origin = [ref, source].filter(Boolean).join(" of ");
-  const title = commit ? [h("code", commitId(commit)), " ", h("b", escapeControls(commit.message) || "no message")]
-    : version ? h("b", `Version ${escapeControls(version)}`) : origin || "Update";
-  const id = release?.name ?? build.release;
-  const details = [commit ? escapeControls([commit.author, source].filter(Boolean).join(", ")) : version && origin, id && `release ${id}`];
-  return [h("span", title), details.filter(Boolean).map((line) => h("small.reason", line))];
-}
-
-function deployedBy({ build }) {
-  const [name, channel] = build?.by ? who(build.by) : ["–"];
-  return [h("span", name), channel && h("small.channel", channel)];
-}
-
-function result({ build, release }) {
-  if (!build && !release) return null;
-  const state = badge("built");
-  if (release?.current) state.set("online", "current");
-  else if (build) state.set(...outcome({ ended: build.state }));
-  const [verdict, summary] = verdictView(build?.verdict) ?? [];
-  return [h("div.actions", state.node, verdict), summary, build?.reason && h("small.reason", forRole(build.reason))];
-}
+const styled = new Promise((resolve) => { document.head.append(h("link", { rel: "stylesheet", href: "/ui/deployments.css", onload: resolve, onerror: resolve })); });
 
 /** A build that asked a question has done nothing, and a later one has settled it. */
 const withoutSettledQuestions = (builds) => builds.filter(({ state }, at) => state !== "question" || at === 0);
 
-/** A cell that is never updated, because a row that changes gets a new key. */
-const fixedCell = (make) => customCell((row) => [make(row)]);
-const keyOf = ({ build, release, snapshot }) => JSON.stringify([build?.name, build?.state, build?.verdict, release?.name, release?.current, snapshot]);
+const sourcesOf = (app) => [...["builds", "releases", "copies"].map((list) => appPath(app, list)),
+  ...["Roll back", "Restore the snapshot"].map((search) => `/actions?${new URLSearchParams({ app, search, limit: ROLLBACKS_MAX })}`)];
+
+/** A line of the history may match both searches, and has the target of only its first app. */
+function rollbacksOf(app, history) {
+  const found = new Map(history.flatMap((response) => response.actions ?? []).map((action) => [action.id, action]));
+  return [...found.values()].filter(({ kind }) => kind === "rollback_app").map((action) => (action.apps[0] === app ? action : { ...action, target: null }));
+}
 
 export async function deploymentList(name, ...tools) {
-  let rows = [], timer = 0, lastLoad = 0;
+  let lines = [], others = [], timer = 0, lastLoad = 0;
   async function load() {
     lastLoad += 1;
     const id = lastLoad;
-    const [{ builds }, { releases }, { copies }] = await Promise.all(["builds", "releases", "copies"].map((list) =>
-      request("GET", appPath(name, list)).catch((problem) => {
+    const [{ builds = [] }, { releases }, { copies = [] }, ...history] = await Promise.all(sourcesOf(name).map((path) =>
+      request("GET", path).catch((problem) => {
         // In a cluster, the releases are known even while the machine with the data is down.
         if (id === lastLoad) showLoadError(problem);
         return {};
       })));
     if (id !== lastLoad || !releases) return;
-    const snapshots = copies ?? [];
-    rows = deploymentRows(withoutSettledQuestions(builds ?? []), releases, snapshots);
-    show(none, !rows.length);
+    lines = describeRows(deploymentRows(withoutSettledQuestions(builds), releases, copies, rollbacksOf(name, history)));
+    others = copies.filter((snapshot) => !lines.some((line) => line.snapshot === snapshot));
+    show(none, !lines.length);
     clearTimeout(timer);
-    if (snapshots.some(({ inProgress }) => inProgress)) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
-    else if (builds?.some(({ verdict }) => isPending(verdict))) timer = setTimeout(load, VERDICT_RELOAD_MS);
+    if (copies.some(({ inProgress }) => inProgress)) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
+    else if (builds.some(({ verdict }) => isPending(verdict))) timer = setTimeout(load, VERDICT_RELOAD_MS);
     redraw();
   }
-  const rollBack = (release) => tryAction("Rolling back", () => rollbackDialog(name, release), { app: name });
-  const buttons = ({ time, build, release }) => [
-    release && !release.current && button("Roll back", () => rollBack(release.name),
-      { class: "btn develop", "aria-label": `Roll back to ${release.name}` }),
-    build?.state === "question" && button("Answer", () => tryAction("Deployment", () => deployDialog(name, build)), { class: "btn changes" }),
-    build && build.state !== "running" && button("Output", () => tryAction("Loading the output", () => showOutput(name, build)), { "aria-label": `Output of ${dateTime(time)}` }),
-  ];
-  const table = grid("Deployments", "deployments", [
-    ["Deployment", "source", fixedCell(description)],
-    ["By", "", fixedCell(deployedBy)],
-    ["Time", "", (row) => dateTime(row.time)],
-    ["Duration", "", ({ build }) => (build && build.state !== "running" ? duration(build.elapsedMs) : "–")],
-    ["Verdict", "source", fixedCell(result)],
-    ["Snapshot", "whole", fixedCell(({ snapshot }) => snapshot && snapshotView(name, snapshot, load))],
-    ["", "acts", fixedCell(buttons)],
-  ], keyOf);
+  const table = deploymentTable(name, load);
   const none = show(empty("No deployments yet: the app runs from its own directory."), false);
+  const snapshots = h("ul.card.flush.snapshots");
+  const snapshotRows = new List(snapshots, (snapshot) => ({ node: h("li", snapshotView(name, snapshot, load)) }));
   // The app's own progress line is above the tabs, and usually out of sight from here.
-  const doing = h("small");
-  const cwd = button("Run from its own directory", () => rollBack(OWN_DIRECTORY), { class: "btn changes" });
+  const doing = [h("small"), h("small")];
+  const cwd = button("Run from its own directory", () => rollBack(name, OWN_DIRECTORY), { class: "btn changes" });
   const take = button("Take a snapshot", () => takeSnapshot(name), { class: "btn changes" });
-  const node = h("section.stack", h("div.heading", h("h2", "Deployments"), doing, h("div.actions", cwd, tools, take)), table.node, none);
+  const node = h("div.stack.deployment-lists",
+    h("section.stack", h("div.heading", h("h2", "Deployments"), doing[0], h("div.actions", cwd, tools)), table.node, none),
+    h("section.stack", h("div.heading", h("h2", "Snapshots"), doing[1], h("div.actions", take)),
+      h("p.summary", "Open a deployment or rollback for the snapshot taken before it. All others are listed here."), snapshots));
   const directory = rights.isAdmin && (await request("GET", appPath(name, "config"))).cwd;
-  const revision = () => [apps.get(name)?.release, actions.work.has(name), runningBuilds.some(({ app }) => app === name)].join();
+  const revision = () => [apps.get(name)?.release, actions.work.has(name), runningBuilds.some(({ app }) => app === name), link.actions].join();
   let shownRevision = revision();
   const unsubscribe = reloadOn("deploy", name, load);
-  await load();
+  await Promise.all([load(), styled]);
   return {
     node,
     draw(app) {
       if (shownRevision !== revision()) load();
       shownRevision = revision();
-      table.update(rows);
+      table.update(lines);
+      snapshotRows.update(others, JSON.stringify);
+      show(snapshots, others.length);
       show(cwd, app.release && directory);
       const work = actions.work.get(name);
-      text(doing, work ? `${work} …` : "");
+      for (const label of doing) text(label, work ? `${work} …` : "");
       for (const control of node.querySelectorAll(".changes, .develop")) control.disabled = Boolean(work);
     },
     close() {

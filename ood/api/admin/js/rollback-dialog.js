@@ -2,8 +2,10 @@
 
 import { restoreSnapshot, rollback } from './actions.js';
 import { appPath, request, rights } from './api.js';
+import { OWN_DIRECTORY } from './deployment-rows.js';
 import { dialog } from './dialog.js';
 import { h, text } from './dom.js';
+import { tryAction } from './failures.js';
 import { commitId, dateTime } from './format.js';
 import { REPLACING, cautions, occasion } from './snapshots.js';
 import { checkField, factRows } from './ui.js';
@@ -15,7 +17,6 @@ import { releaseText } from './verdict.js';
  *   previous: boolean }} Snapshot
  */
 
-export const OWN_DIRECTORY = 'cwd';
 const DATA_STAYS =
   "Databases and files stay as they are now. Migrations aren't undone, so the code must work with the current data.";
 
@@ -86,7 +87,16 @@ export async function rollbackDialog(name, wanted) {
     ],
     submit: async () => {
       if (restore.control.checked) restoreSnapshot(name, snapshot);
-      else rollback(name, release, to?.commit ? commitId(to.commit) : release);
+      else
+        rollback(
+          name,
+          release,
+          to?.commit ? commitId(to.commit) : (to?.name ?? 'from its own directory')
+        );
     },
   });
 }
+
+/** @type {(name: string, release?: string) => unknown} opens the dialog, or shows why it can't */
+export const rollBack = (name, release) =>
+  tryAction('Rolling back', () => rollbackDialog(name, release), { app: name });

@@ -52,12 +52,11 @@ export const takeSnapshot = (name) => actions.occupy(name, "Taking a snapshot", 
   return !gaps.length;
 }, { app: name }));
 
-/** A snapshot's size, name and content, with its buttons. */
+/** A snapshot's occasion, size, content and name, with its buttons. */
 export function snapshotView(name, snapshot, reload) {
   const size = snapshot.inProgress ? "in progress" : bytes(snapshot.size) + (snapshot.gaps.length ? " (incomplete)" : "");
-  return h("div",
-    h("div.actions", h("span", `${size}, ${occasion(snapshot)}`),
-      button("Restore", () => confirmRestore(name, snapshot), { class: "btn small changes", "aria-label": `Restore the snapshot ${snapshot.name}` }),
-      button("Remove", () => confirmRemoval(name, snapshot, reload), { class: "btn small changes", "aria-label": `Remove the snapshot ${snapshot.name}` })),
-    h("small.reason", h("span", snapshot.name), `, with ${content(name, snapshot)}`));
+  const action = (verb, confirm) => button(verb, () => confirm(name, snapshot, reload), { class: "btn changes", "aria-label": `${verb} the snapshot ${snapshot.name}` });
+  return h("div.snapshot",
+    h("div.grow", `${dateTime(snapshot.time)}, ${occasion(snapshot)}`, h("small.reason", `${size} · ${content(name, snapshot)} · `, h("span", `ID ${snapshot.name}`))),
+    h("div.actions", action("Restore", confirmRestore), action("Remove", confirmRemoval)));
 }
