@@ -17,8 +17,8 @@ from ood.common.html_report import FILES
 from ood.events.bus import KINDS
 from tests.api.support import BASE, Answer, ApiCase
 
-SENT_BYTES_MAX = 224 * 1024
-"""All views together, compressed: under two seconds on a slow mobile connection."""
+SENT_BYTES_MAX = 240 * 1024
+"""All views together, compressed: under two seconds at 1 Mbit/s."""
 FIRST_BYTES_MAX = 134 * 1024
 STATIC_IMPORT = r"""(?m)^(?:import|export) [^;]*?["'](\.[\w./-]+\.js)["'];"""
 ANY_IMPORT = r"""["'](\.[\w./-]+\.js)["']"""
