@@ -10,6 +10,7 @@ import msgspec
 from ood.events.action_log import action_line, describe_gaps
 from ood.model.data.snapshots import DataGap
 from ood.model.monitoring.actions import DONE, FAILED, RollbackTarget
+from ood.model.secrecy.settings import mask_command
 
 Response = Mapping[str, Any]
 """A successful response, as JSON values; for a stream, its last line."""
@@ -106,6 +107,20 @@ def of_restore(response: Response) -> Outcome:
         faults += (f"{app} doesn't respond" for app in restored["down"])
         faults.append(_describe_gaps([*restored["unrestored"], *restored["gaps"]]))
     return FAILED if any(faults) else DONE, "; ".join(filter(None, faults))
+
+
+def of_path_restore(response: Response) -> Outcome:
+    """Return the outcome of restoring one path, with the place of its previous version."""
+    outcome, faults = of_restore(response) or (DONE, "")
+    results = response.get("result", {}).get("results", {}).values()
+    places = (f"the previous version is in {one['setAside']}" for one in results if one["setAside"])
+    return outcome, "; ".join(filter(None, (faults, *places)))
+
+
+def of_channel(response: Response) -> Outcome:
+    """Return the outcome of adding or removing a notification channel, with its address."""
+    target = response.get("target", "")
+    return DONE, mask_command(target) if response.get("kind") == "command" else target
 
 
 def of_test_message(response: Response) -> Outcome:

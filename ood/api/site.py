@@ -22,6 +22,7 @@ from ood.api.actions import with_action_log
 from ood.api.adminpage import AdminPage
 from ood.api.authentication import AuthenticatingRoot, LimitedRequest, Mount
 from ood.api.commands.files import AppFiles
+from ood.api.commands.history import CommandHistory
 from ood.api.commands.piped import PipedCommands
 from ood.api.commands.ssh_keys import KeyStore
 from ood.api.downloads import MOUNT, Downloads
@@ -251,8 +252,8 @@ class Api:
             AccountHandlers(sessions, users, web_handlers.describe, web_url),
             TokenHandlers(self.tokens, self.grants),
             self.ssh_handlers,
-            CommandHandlers(controller, commands),
-            FileHandlers(controller, files, self.downloads, backups),
+            CommandHandlers(controller, commands, CommandHistory(actions)),
+            FileHandlers(controller, files, self.downloads, backups, CommandHistory(actions)),
             CertificateHandlers(certificates, self._uploads),
             DatabaseHandlers(controller, databases, self.downloads),
             IncidentHandlers(controller, incidents),

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.actions import with_action_log
+from ood.api.commands.history import command_line
 from ood.api.operations import OPERATIONS
 from ood.errors import DataReplacedError, OodError
 from ood.events.action_log import ActionLog
@@ -99,6 +100,23 @@ class OutcomeTests(SynchronousTestCase):
         lines = self.lines("test_notifications", {"results": results})
         self.assertEqual(lines, [("failed", "not reached: 1 of 2")])
         self.assertEqual(self.lines("test_notifications", {"results": results[:1]}), [("done", "")])
+
+    def test_channel_is_named_by_its_address_and_a_program_has_no_secrets(self) -> None:
+        for kind, target, shown in (
+            ("email", "ann@example.org", "ann@example.org"),
+            ("command", "/bin/page --token hunter2", "/bin/page --token ***"),
+        ):
+            lines = self.lines("add_notify_target", {"kind": kind, "target": target})
+            self.assertEqual(lines, [("done", shown)])
+
+    def test_command_is_shown_without_secrets_or_further_lines(self) -> None:
+        for arguments, shown in (
+            (("npm", "run", "seed"), "npm run seed"),
+            (("node", "reset.js", "--password", "a b"), "node reset.js --password '***'"),
+            (("sh", "-c", "exec 2>&1\nKEY=hunter2 npm run seed"), "KEY=*** npm run seed"),
+            (("sh", "-c", "cat <<END\nhunter\nEND"), "cat <<END …"),
+        ):
+            self.assertEqual(command_line(arguments), shown)
 
     def test_edit_that_changes_nothing_has_no_line(self) -> None:
         self.assertEqual(self.lines("change_app", {"changed": False}), [])

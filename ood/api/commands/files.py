@@ -104,7 +104,9 @@ class AppFiles:
                 modified=_time(int(entry[5])),
                 is_link=entry[1] == "l",
                 writable=entry[2] == "w",
-                persistence=self._persistence(
+                persistence="missing"
+                if entry[3] == "l"
+                else self._persistence(
                     app, f"{path or '.'}/{entry[6]}", entry[3] == "d", entry[2] == "w"
                 ),
             )
@@ -129,7 +131,8 @@ class AppFiles:
         return _version_of(content)
 
     async def rename(self, app: str, path: str, name: str) -> None:
-        await self._run(app, "rename", "rename", path, f"{posixpath.dirname(path) or '.'}/{name}")
+        target = name if "/" in name else f"{posixpath.dirname(path) or '.'}/{name}"
+        await self._run(app, "rename", "rename", path, target)
 
     async def delete(self, app: str, path: str) -> None:
         await self._run(app, "delete", "delete", path)

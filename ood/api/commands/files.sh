@@ -101,6 +101,7 @@ rename() {
     exists "$path" || fail $MISSING "there is no such file, or the app can't reach it"
     old=$path
     locate "$1"
+    [ -d "${path%/*}/" ] || fail $MISSING "there is no such directory, or the app can't reach it"
     move "$old"
 }
 

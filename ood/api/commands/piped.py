@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime, IReadWriteDescriptor
 from zope.interface import implementer
 
@@ -117,8 +118,11 @@ class PipedCommand:
                 self._pipes.append(_Pipe(reactor, own, self._changes.notify))
             self._command = launch(order, ends)
             on_failure.pop_all()
-        self._lease = clock.callLater(COMMAND_LEASE_SECONDS, self.close)
+        self._lease = clock.callLater(COMMAND_LEASE_SECONDS, self._expire)
         _ = self._command.ended().addCallback(self._ended)
+
+    def ended(self) -> Deferred[RunResult]:
+        return self._command.ended()
 
     def renew(self) -> None:
         if self._lease.active():
@@ -176,6 +180,10 @@ class PipedCommand:
         self._forget(self)
         self.stop()
         _ = self._command.ended().addCallback(lambda _: self._close_pipes())
+
+    def _expire(self) -> None:
+        self._command.end("the command was stopped because its client had gone")
+        self.close()
 
     async def _until(self, is_ready: Callable[[], bool]) -> None:
         self.renew()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+from ood.api.commands.history import CommandHistory
 from ood.api.commands.piped import PipedCommand, PipedCommands
 from ood.api.jsonschema import TEXT, array_of
 from ood.api.operation import (
-    ActionTemplate,
     OperationGroup,
     Role,
     RunsOn,
@@ -43,9 +43,11 @@ STOP_QUERY = (QueryParameter("interrupt", FLAG, "Only do what Ctrl-C does.", Fal
 class CommandHandlers(OperationGroup):
     """API handlers for "Run a command", and for ``ood run`` from another computer."""
 
-    def __init__(self, controller: IController, commands: PipedCommands | None) -> None:
+    def __init__(
+        self, controller: IController, commands: PipedCommands | None, history: CommandHistory
+    ) -> None:
         super().__init__()
-        self._controller, self._given = controller, commands
+        self._controller, self._given, self._history = controller, commands, history
 
     def stop(self) -> None:
         super().stop()
@@ -65,13 +67,14 @@ class CommandHandlers(OperationGroup):
         status=201,
         body=NEW_COMMAND,
         open_keys=("arguments",),
-        action=ActionTemplate("Start a command as {app}"),
+        action=None,  # recorded until the command ends
         **AS_APP,
     )
     async def start_command(self, request: WebRequest, app: str) -> object:
         """Start a command as an app. It is stopped after 30 seconds without a request for it."""
         commands, arguments = self._commands(app), tuple(NEW_COMMAND.read(request)["arguments"])
-        return {"id": (await commands.start(RunRequest(app=app, arguments=arguments))).id}
+        start = commands.start(RunRequest(app=app, arguments=arguments))
+        return {"id": (await self._history.command(request, app, arguments, start)).id}
 
     @operation("POST /apps/{app}/commands/{command}/output", "CommandOutput", action=None, **AS_APP)
     async def read_command_output(self, _request: WebRequest, app: str, command: str) -> object:

@@ -7,6 +7,7 @@ import posixpath
 from ood.api import outcomes
 from ood.api.commands.file_sender import FileSender
 from ood.api.commands.files import PAGE_ENTRIES, TEXT_BYTES_MAX, AppFiles
+from ood.api.commands.history import CommandHistory
 from ood.api.downloads import Downloads
 from ood.api.jsonschema import TEXT as TEXT_SCHEMA
 from ood.api.jsonschema import schema_of, string_schema
@@ -15,7 +16,7 @@ from ood.api.operations.backups import BackupOperationGroup
 from ood.api.operations.commands import AS_APP
 from ood.api.requests import QueryParameter, RequestBody, json_type, read_query, whole_number
 from ood.api.responses import WebRequest
-from ood.errors import Fault, InvalidError
+from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
 from ood.interfaces.backups import IBackups
 from ood.model.data.app_files import HOME, TextFile
@@ -43,7 +44,11 @@ def _is_name(text: str) -> bool:
 _WHERE = f"a path in the app's directory, or one that begins with {HOME}/"
 _DIRECTORY = json_type(string_schema("A directory; empty for the app's."), _WHERE, valid=_is_path)
 _PATH = json_type(string_schema("A file or directory."), _WHERE, valid=_is_entry)
-_NAME = json_type(string_schema("A name without a slash."), "a file's name", valid=_is_name)
+_NAME = json_type(
+    string_schema("A name in the same directory; with a slash, a path."),
+    f"a file's name, or {_WHERE}",
+    valid=lambda text: _is_name(text) or _is_entry(text),
+)
 _SEARCH = json_type(TEXT_SCHEMA, "part of a name", valid=lambda text: _is_name(f"-{text}"))
 _CONTENT = json_type(
     string_schema("The whole text."),
@@ -90,9 +95,10 @@ class FileHandlers(BackupOperationGroup):
         files: AppFiles | None,
         downloads: Downloads,
         backups: IBackups | None,
+        history: CommandHistory,
     ) -> None:
         super().__init__()
-        self._controller, self._downloads = controller, downloads
+        self._controller, self._downloads, self._history = controller, downloads, history
         self._given_files, self._given_backups = files, backups
 
     def _files(self, app: str) -> AppFiles:
@@ -136,13 +142,14 @@ class FileHandlers(BackupOperationGroup):
         status=201,
         body=UPLOAD,
         open_keys=tuple(UPLOAD.keys),
-        action=ActionTemplate("Start the upload of {path} to {app}"),
+        action=None,  # recorded until the upload ends
         **AS_APP,
     )
     async def upload_file(self, request: WebRequest, app: str) -> object:
         """Start a command whose input becomes a file. That appears once the command succeeds."""
         files, body = self._files(app), {"replace": False, **UPLOAD.read(request)}
-        return {"id": (await files.begin_upload(app, **body)).id}
+        start = files.begin_upload(app, **body)
+        return {"id": (await self._history.upload(request, app, body["path"], start)).id}
 
     @operation(
         "POST /apps/{app}/files/download",
@@ -170,7 +177,7 @@ class FileHandlers(BackupOperationGroup):
         **AS_APP,
     )
     async def rename_file(self, request: WebRequest, app: str) -> None:
-        """Rename a file or directory, unless the new name is in use."""
+        """Rename or move a file or directory, unless the new name is in use."""
         await self._files(app).rename(app, **RENAME.read(request))
 
     @operation(
@@ -202,7 +209,13 @@ class FileHandlers(BackupOperationGroup):
     )
     async def list_file_backups(self, _request: WebRequest, app: str) -> object:
         """The backups that contain an app, newest first."""
-        saved = await self._backups(app).saved("", "")
+        backups = self._backups(app)
+        try:
+            saved = await backups.saved("", "")
+        except OodError as error:
+            if error.code != "no_backups" or backups.status().good:
+                raise
+            saved = []  # the first backup creates the repository
         own = (backup for backup in saved if any(site.name == app for site in backup.sites))
         return {"backups": [{"name": backup.name, "time": backup.time} for backup in own]}
 
@@ -213,7 +226,7 @@ class FileHandlers(BackupOperationGroup):
         open_keys=tuple(RESTORE.keys),
         lines=True,
         action=ActionTemplate(
-            "Restore {path} of {app} from a backup", outcomes.of_restore, loads_data=True
+            "Restore {path} of {app} from a backup", outcomes.of_path_restore, loads_data=True
         ),
         **{**AS_APP, "errors": (409, 507)},
     )

@@ -84,7 +84,7 @@ class ServiceHandlers(OperationGroup):
         body="NotifyTarget",
         errors=(404, 409, 502),
         place=RunsOn.ANY,
-        action=ActionTemplate("Add a notification channel"),
+        action=ActionTemplate("Add a notification channel", outcomes.of_channel),
     )
     async def add_notify_target(self, request: WebRequest) -> object:
         """Send a test message to a notification channel, and add it if that works. It replaces a
@@ -97,10 +97,12 @@ class ServiceHandlers(OperationGroup):
         "DELETE /notify/targets/{target}",
         status=204,
         place=RunsOn.ANY,
-        action=ActionTemplate("Remove the notification channel {target}"),
+        action=ActionTemplate("Remove a notification channel", outcomes.of_channel),
     )
-    async def remove_notify_target(self, _request: WebRequest, target: str) -> None:
+    async def remove_notify_target(self, request: WebRequest, target: str) -> None:
         """Remove a notification channel by its id."""
+        known = (one for one in self._controller.notify_targets() if one.id == target)
+        request.last_line = next(known, None)  # for the history, since the response is empty
         await self._run(lambda: self._controller.remove_notify_target(target))
 
     @operation(

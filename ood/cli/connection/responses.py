@@ -181,6 +181,7 @@ if TYPE_CHECKING:
         undo: str
         notes: list[str]
         gaps: list[DataGap]
+        setAside: NotRequired[str]
 
     class DataGap(TypedDict):
         app: str
@@ -1836,6 +1837,7 @@ if TYPE_CHECKING:
         plan: NotRequired[PlanChanges]
         commit: NotRequired[Commit]
         tasks: NotRequired[list[TaskProgress]]
+        final: NotRequired[bool]
 
     class PlanChanges(TypedDict):
         entries: list[PlanEntry]

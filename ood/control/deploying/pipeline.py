@@ -95,6 +95,7 @@ class Pipeline:
                 release = await self._releases.with_draft(
                     target.name, target.app, target.order, self._progress.step, self._prepare
                 )
+            self._progress.mark_final()
             await run_shielded(self._go_live(release), final=True)
         except WorkerError as error:
             then = "deploy" if target.app.release or target.app.cwd else INIT

@@ -54,6 +54,7 @@ class DeploymentProgress:
         self._began = clock.seconds()
         self._step = ""
         self._commit: Commit | None = None
+        self._is_final = False
 
     def for_component(self, name: str) -> DeploymentProgress:
         """Return a progress reporter for another app, whose steps appear here under its name."""
@@ -96,6 +97,10 @@ class DeploymentProgress:
         """Report the commit with the next message."""
         self._commit = commit
 
+    def mark_final(self) -> None:
+        """Say in all further messages that the deployment can no longer be cancelled."""
+        self._is_final = True
+
     def note(self, text: str | Remedy) -> None:
         """Report something that was detected or done."""
         self._send(note=text)
@@ -124,6 +129,7 @@ class DeploymentProgress:
                 note=note,
                 plan=plan,
                 commit=commit,
+                final=self._is_final or msgspec.UNSET,
                 command=remedy.command or msgspec.UNSET,
                 actions=remedy.actions or msgspec.UNSET,
             )

@@ -9,7 +9,7 @@ import msgspec
 HOME = "~"
 """Begins a path in an app's data directory; other paths are relative to the app's directory."""
 
-Persistence = Literal["persistent", "temporary", "release", "mixed"]
+Persistence = Literal["persistent", "temporary", "release", "mixed", "separate", "missing"]
 
 
 class FileEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -20,6 +20,8 @@ class FileEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar writable: whether the app may change it.
     :ivar persistence: whether it survives updates (persistent), may be set aside or left behind
         (temporary), comes with each release (release), or is a directory with any of those (mixed).
+        In the data directory, it may be among symlinks into a directory of the app without being
+        there itself (separate). A symlink may have no target (missing).
     """
 
     name: str

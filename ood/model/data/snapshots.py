@@ -43,12 +43,14 @@ class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     :ivar undo: the command that brings that data back; empty if there is no snapshot.
     :ivar notes: what the user has to know or do, as sentences.
     :ivar gaps: what the app didn't get; the replacement is complete only without any.
+    :ivar set_aside: the directory with a restored path's previous version, if that is below ``~``.
     """
 
     copy: str = ""
     undo: str = ""
     notes: tuple[str, ...] = ()
     gaps: tuple[DataGap, ...] = ()
+    set_aside: str = ""
 
 
 class AdaptationRemark(str):

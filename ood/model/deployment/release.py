@@ -206,6 +206,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar plan: what is new in the app's plan; usually absent.
     :ivar commit: what was just checked out; usually absent.
     :ivar tasks: the long tasks in progress, oldest first; if absent, the last list still holds.
+    :ivar final: true if the step can't be cancelled; otherwise absent.
     """
 
     step: str
@@ -217,6 +218,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET
     commit: Commit | msgspec.UnsetType = msgspec.UNSET
     tasks: tuple[TaskProgress, ...] | msgspec.UnsetType = msgspec.UNSET
+    final: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 OnStep = Callable[[Step], None]

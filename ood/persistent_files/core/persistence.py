@@ -23,11 +23,16 @@ def persistence_of(
     path: str, shared: Collection[str], *, is_directory: bool, writable: bool
 ) -> Persistence:
     """Classify a path in a release, or below ``~``. In doubt, it is temporary."""
-    if path.startswith(f"{HOME}/"):
-        return "persistent"
-    path = posixpath.normpath(path)
+    is_data = path.startswith(f"{HOME}/")
+    path = posixpath.normpath(path.removeprefix(f"{HOME}/"))
     if is_within(path, [entry.rstrip("/") for entry in shared]):
         return "persistent"
+    if is_data:
+        # The parents of a shared path exist there only to hold its symlink.
+        tops = {entry.partition("/")[0] for entry in shared}
+        if path.partition("/")[0] not in tops:
+            return "persistent"
+        return "mixed" if any(entry.startswith(f"{path}/") for entry in shared) else "separate"
     if not writable or not UNWATCHED.isdisjoint(path.split("/")):
         return "temporary" if writable else "release"
     if is_directory:

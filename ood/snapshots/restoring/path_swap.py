@@ -88,18 +88,50 @@ class PathSwap:
             if self.spared:
                 sync_disk(new)
             name = self._name
-            old = [name] if _mode(name, live) else []
-            old += (name + end for end in self._sidecars(name, live))
-            restored = sorted(os.listdir(new), reverse=True)
+            is_in_place = self._is_release_directory(name, live) and stat.S_ISDIR(_mode(name, new))
+            if is_in_place:
+                old, restored = self._own_entries(name, live, new)
+            else:
+                old = [name] if _mode(name, live) else []
+                old += (name + end for end in self._sidecars(name, live))
+                restored = os.listdir(new)
+            old, restored = sorted(old), sorted(restored, reverse=True)
             if old == restored == [name] and exchange(new, name, live, name):
                 _move_all([(name, new, aside)])
             else:  # a database leaves first and arrives last, so it never meets another's log
                 moves = [(entry, live, aside) for entry in old]
                 _move_all([*moves, *((entry, new, live) for entry in restored)])
-            os.rmdir(NEW, dir_fd=aside)
+            if is_in_place:  # what is left goes with discard()
+                sync_disk(live)
+            else:
+                os.rmdir(NEW, dir_fd=aside)
             os.fsync(aside)
             os.fsync(live)
         return bool(old)
+
+    def _is_release_directory(self, name: str, parent: int) -> bool:
+        """Whether a directory takes the app's files, but is root's and so can't be moved."""
+        mode = _mode(name, parent)
+        is_sticky = stat.S_ISDIR(mode) and bool(mode & stat.S_ISVTX)
+        return is_sticky and os.lstat(name, dir_fd=parent).st_uid != self.user.uid
+
+    def _own_entries(self, top: str, live: int, new: int) -> tuple[list[str], list[str]]:
+        """Return the paths that leave and enter a release's directory, whose code stays."""
+        old, restored, left = list[str](), list[str](), [top]
+        while left:
+            path = left.pop()
+            with _directory(path, top=live) as here, _directory(path, PRIVATE_MODE, new) as saved:
+                present, wanted = os.listdir(here), set(os.listdir(saved))
+                for name in present:
+                    if os.lstat(name, dir_fd=here).st_uid == self.user.uid:
+                        old.append(f"{path}/{name}")
+                        continue
+                    wanted.discard(name)
+                    is_directory = stat.S_ISDIR(_mode(name, saved) or stat.S_IFDIR)
+                    if is_directory and self._is_release_directory(name, here):
+                        left.append(f"{path}/{name}")
+                restored += (f"{path}/{name}" for name in wanted)
+        return old, restored
 
     @staticmethod
     def _sidecars(path: str, directory: int | None = None) -> list[str]:
@@ -181,12 +213,18 @@ def _link(name: str, source: int, target: int) -> None:
 
 
 def _move_all(moves: Sequence[tuple[str, int, int]]) -> None:
-    """Move entries from one open directory to another, all or none."""
+    """Move paths from one open directory to another, all or none."""
     with ExitStack() as undo:
-        for name, source, target in moves:
-            os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
-            undo.callback(os.rename, name, name, src_dir_fd=target, dst_dir_fd=source)
+        for path, source, target in moves:
+            _move(path, source, target)
+            undo.callback(_move, path, target, source)
         undo.pop_all()
+
+
+def _move(path: str, source: int, target: int) -> None:
+    parent, name = os.path.split(path)
+    with _directory(parent, top=source) as old, _directory(parent, PUBLIC_MODE, target) as new:
+        os.rename(name, name, src_dir_fd=old, dst_dir_fd=new)
 
 
 def _mode(name: str, directory: int | None) -> int:

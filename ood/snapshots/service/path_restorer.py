@@ -15,12 +15,13 @@ from ood.common import userfiles
 from ood.common.atomic import write_error_remedy
 from ood.common.locks import check_locks_held
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
+from ood.model.data.app_files import HOME
 from ood.model.data.env_references import is_within
 from ood.model.data.persistent_files import ASIDE, STAGING
 from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.document import App
 from ood.model.values import placeholders
-from ood.persistent_files.release_tree import AppFiles, format_paths
+from ood.persistent_files.release_tree import AppFiles, format_paths, path_below
 from ood.snapshots.copying import sqlite
 from ood.snapshots.copying.directory_entries import is_multifile_database
 from ood.snapshots.copying.tree_copier import quote_path
@@ -117,8 +118,13 @@ class PathRestorer(BackupSaver):
             raise ConflictError(
                 f"{name} can't write {place.real}: {error.strerror}", hint
             ) from None
+        if not is_kept:
+            return ReplacementResult(gaps=gaps)
         note = f"The previous version is in {swap.aside}; remove it when you no longer need it."
-        return ReplacementResult(notes=(note,) if is_kept else (), gaps=gaps)
+        inner = path_below(swap.aside, place.trees[DATA])
+        return ReplacementResult(
+            notes=(note,), gaps=gaps, set_aside=f"{HOME}/{inner}" if inner else ""
+        )
 
     def _swap(
         self, name: str, place: _PathLocation, saved: SavedAppDirectory, source: str

@@ -193,6 +193,14 @@ class FileTests(TokenCase):
         self.assertEqual(self.ask("POST", "files/restore", order)["result"]["sites"], [self.app])
         self.assertEqual(self.text("themes/dark.css")["content"], "dark")
 
+    def test_list_marks_links_without_a_target_and_files_that_the_app_does_not_see(self) -> None:
+        self.service.ood("config", "-a", self.app, "-s", "shared", "themes/,public/photo.png")
+        self.as_app("mkdir -p ~/public; cd ~/public; touch stray.png; ln -s nowhere gone.png")
+        said = {name: entry["persistence"] for name, entry in self.listed("~/public").items()}
+        self.assertEqual((said["stray.png"], said["gone.png"]), ("separate", "missing"))
+        said = {name: entry["persistence"] for name, entry in self.listed("~").items()}
+        self.assertEqual((said["public"], said["themes"]), ("mixed", "persistent"))
+
 
 class CommandTests(TokenCase):
     def start(self, script: str) -> Any:
