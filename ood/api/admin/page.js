@@ -1,12 +1,14 @@
 // Entry point: login, routing by URL fragment, and the theme switch.
 
 import { IS_PUBLIC, KEY, lazy, logOut, postForm, request, rights, session, sessionKey, storeKey } from "./js/api.js";
+import { leaveDialogs } from "./js/dialog.js";
 import { h, icon, keepFocus, show, text } from "./js/dom.js";
 import { clearFailures, clearPageFailures, drawFailures, loadError } from "./js/failures.js";
 import { advice, apps, builds, cluster, connect, disconnect, link, live, problems } from "./js/live.js";
 import { overview } from "./js/overview.js";
 import { provideRemedyButtons } from "./js/remedies.js";
 import { empty, errorText, field, toast } from "./js/ui.js";
+import { unsaved } from "./js/unsaved.js";
 
 const NAV = [["", "Apps"], ["machines", "Cluster"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["usage", "Usage"], ["events", "History"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
@@ -22,7 +24,7 @@ const VIEWS = {
   notifications: lazy("./notifications.js", "notificationsView"),
   mail: lazy("./mail.js", "mailView"),
   usage: lazy("./usage.js", "usageView"),
-  events: lazy("./events.js", "eventsView"),
+  events: lazy("./history.js", "historyView"),
   settings: lazy("./tab-settings.js", "serviceSettings"),
   changes: lazy("./settings-history.js", "serverChanges"),
   about: lazy("./about.js", "aboutView"),
@@ -100,8 +102,7 @@ async function route() {
     else item.removeAttribute("aria-current");
   }
   fold.ariaExpanded = false;
-  // Open dialogs belong to the previous view.
-  for (const item of document.querySelectorAll("dialog")) item.close();
+  leaveDialogs();
   let next = null;
   loadFailed = false;
   // Disable the previous view while the next one loads.
@@ -165,13 +166,19 @@ function showChrome(open) {
   show(document.getElementById("logout"), open);
 }
 
+/** Reload without a question: what this page holds is another user's, or another version's. */
+function startOver() {
+  unsaved.clear();
+  location.reload();
+}
+
 async function startSession() {
   session.over = false;
   const user = await request("GET", "/session").catch(() => ({}));
   if (session.over) return;
   // Drafts and results outlast a login, but may hold secrets that are not for the next user.
   const name = user.name ?? "";
-  if (lastUser !== null && lastUser !== name) return void location.reload();
+  if (lastUser !== null && lastUser !== name) return void startOver();
   lastUser = name;
   Object.assign(rights, { isAdmin: !user.readOnly && !user.apps, mayDevelop: !user.readOnly, isLimited: Boolean(user.apps) });
   rights.mayUseShell = rights.isAdmin || Boolean(user.shell);
@@ -185,7 +192,7 @@ async function startSession() {
 
 async function resumeSession() {
   // ood may have been updated since these scripts were loaded.
-  if (version && version !== (await request("GET", "/version")).ood) location.reload();
+  if (version && version !== (await request("GET", "/version")).ood) startOver();
   else await startSession();
 }
 
@@ -193,7 +200,7 @@ async function resumeSession() {
 async function followOtherTab(key) {
   if (!key) showLogin(LOGGED_OUT);
   else if (session.over) await resumeSession();
-  else if ((await request("GET", "/session")).name !== lastUser) location.reload();
+  else if ((await request("GET", "/session")).name !== lastUser) startOver();
 }
 
 function showLogin(message) {
@@ -203,6 +210,7 @@ function showLogin(message) {
   for (const item of document.querySelectorAll("dialog")) item.close();
   view?.close?.();
   view = null;
+  if (!sessionKey()) unsaved.clear();
   clearFailures();
   apps.clear();
   builds.length = 0;
@@ -281,7 +289,7 @@ async function start() {
     if (now.startsWith("key=") || now.startsWith(INVITATION)) location.reload();
     else if (!session.over && lastUser !== null) route(); // until then, the rights are unknown
   });
-  addEventListener("storage", (event) => event.key === KEY && followOtherTab(event.newValue).catch(() => location.reload()));
+  addEventListener("storage", (event) => event.key === KEY && followOtherTab(event.newValue).catch(startOver));
   try {
     version = (await request("GET", "/version")).ood;
     initialHash = "";

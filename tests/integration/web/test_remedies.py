@@ -102,7 +102,7 @@ class DeploymentTests(CheckedCase):
         self.page.evaluate(SHOW_ERROR, as_sent("restore it", action))
         self.button("Restore the file").click()
         self.submit("Restore")
-        self.said("Restored {data}/guests.json")
+        self.page.get_by_role("heading", name="Restored {data}/guests.json").wait_for()
         self.assertEqual(file.read_text(), "[1]\n")
 
     def test_deployment_and_rollback_ask_before_they_open_a_path(self) -> None:

@@ -58,7 +58,7 @@ AFTER_TROUBLE = {
         Promise.reject({ code: "unsafe", message: "The snapshot failed." })).catch(() => {})""",
     "losses": """(await import("/ui/js/losses.js")).confirmLosses({
         choices: [{ value: "rule", text: "/admin no longer needs a password" }] }, [])""",
-    "intrusion": '(await import("/ui/js/actions.js")).dismissSigns("blog")',
+    "intrusion": '(await import("/ui/js/app-dialogs.js")).dismissSigns("blog")',
     "remedy": """(await (await import("/ui/js/remedy-buttons.js"))
         .remedyButton({actions: [{kind: "restart", app: "blog"}]})).click()""",
     "setting": """(await (await import("/ui/js/remedy-buttons.js"))
@@ -67,6 +67,10 @@ AFTER_TROUBLE = {
 }
 """Scripts that open the dialogs which appear only when something has gone wrong."""
 NOT_OPENED = {
+    "file-dialogs.js": [
+        "the result of a restore",
+        "the lack of a backup; test_unfinished_work opens both",
+    ],
     "file-uploads.js": ["replacing a file, which test_files opens"],
     "terms.js": ["the CA's terms, which test_first_screen opens"],
     "rename.js": ["the notes after a rename"],

@@ -43,7 +43,7 @@ export function reportResult({ incomplete }, said, app) {
 }
 
 /** Run an action and report its result; `done` may depend on the app's new status. Returns whether it was done. */
-const runAction = (name, doing, done, command, changes = "workers") => occupy(name, doing, () => tryAction(doing, async (attempt) => {
+export const runAction = (name, doing, done, command, changes = "workers") => occupy(name, doing, () => tryAction(doing, async (attempt) => {
   const app = await command();
   reportResult(attempt, `${name} ${typeof done === "string" ? done : done(app)}`, app);
   return true;
@@ -88,41 +88,6 @@ export function confirmStop(name) {
     body: h("p", "Workers finish the requests in progress. Visitors see an error page until you start it again."),
     ok: "Stop", tone: "danger",
     submit: async () => void stop(name),
-  });
-}
-
-export function dismissSigns(name) {
-  const expected = field("expected", "These programs belong to the app; never report them", h("input", { type: "checkbox" }));
-  dialog({
-    title: `Dismiss the intrusion alerts of ${name}?`, ok: "Dismiss", fields: [expected],
-    body: h("p", "If you can't explain them, stop the app first, and see: ood help incident-response"),
-    submit: async () => {
-      await post(name, "dismiss", { expected: expected.control.checked })();
-      toast(`Intrusion alerts of ${name} dismissed`);
-    },
-  });
-}
-
-export function maintain(name, on) {
-  if (on) return runAction(name, "Ending maintenance", "is back from maintenance", post(name, "maintenance", { on: false }));
-  const message = field("message", "Message for visitors", h("textarea", { rows: 3 }), "Leave empty for the default message.");
-  const hold = field("hold", "Hold requests for", textInput("0"),
-    "How long requests wait for the maintenance to end before visitors see the message, such as 30s.");
-  dialog({
-    title: `Put ${name} into maintenance`, ok: "Start maintenance", fields: [message, hold],
-    body: h("p", "Visitors get the message, with status 503, until you end it. The app keeps running."),
-    submit: async () => {
-      const body = { on: true };
-      if (message.control.value.trim()) body.message = message.control.value.trim();
-      if (hold.control.value.trim()) body.hold = hold.control.value.trim();
-      try {
-        await post(name, "maintenance", body)();
-      } catch (problem) {
-        for (const fault of problem.faults ?? []) if (fault.key === "maintenance") fault.key = "hold";
-        throw problem;
-      }
-      toast(`${name} is in maintenance`);
-    },
   });
 }
 

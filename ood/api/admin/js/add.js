@@ -6,21 +6,23 @@ import { jobView } from "./builds.js";
 import { catalogView } from "./catalog.js";
 import { archive, install, sourceOf } from "./deploying.js";
 import { dialog } from "./dialog.js";
-import { h, show, text } from "./dom.js";
+import { h, rendered, show, text } from "./dom.js";
 import { beginAction } from "./failures.js";
 import { firstPlan } from "./first-plan.js";
-import { apps, isProgram, isSite } from "./live.js";
+import { apps, builds, isProgram, isSite } from "./live.js";
 import { databaseField, variablesField } from "./new-app.js";
 import { appLink, siteUrls } from "./overview.js";
-import { privateNotice } from "./privacy.js";
+import { httpsObstacle, privateNotice } from "./privacy.js";
 import { count } from "./format.js";
 import { errorView, findingView } from "./remedies.js";
 import { plannedApps } from "./remedy-settings.js";
+import { askForTerms } from "./terms.js";
 import { ariaDisable, button, field, heading, showFaults, textInput, toast } from "./ui.js";
+import { unsaved } from "./unsaved.js";
 import { variableForm } from "./variable-table.js";
 
-/** Unsent input by field, kept across navigation and a new login. */
-let draft = {};
+/** The form, which outlasts navigation and a new login while it has input. */
+let kept = null;
 
 function addFromServer() {
   const name = field("name", "Name", textInput("shop.example.com"), "The host name it serves, or any single word.");
@@ -81,7 +83,14 @@ function verdict(name, { app, notStarted }) {
   return [`${name} is ${app.job ? "scheduled" : isSite(app) ? "online" : "running"}`, "ok"];
 }
 
-function resultContent(name, job, privacy, [title, tone, whyTab]) {
+/** A public app's links, and why they have no HTTPS yet. */
+function addresses(app) {
+  const obstacle = httpsObstacle(app.certificate);
+  return [h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
+    obstacle && h("div.actions", obstacle, app.certificate.needsTerms && button("Set up HTTPS", askForTerms, { class: "btn primary" }))].filter(Boolean);
+}
+
+function resultContent(name, job, entrances, [title, tone, whyTab]) {
   const link = (label, tab) => h("a.btn", { href: appLink(name, tab) }, label);
   const { app, notStarted } = job;
   if (tone === "bad") {
@@ -89,12 +98,10 @@ function resultContent(name, job, privacy, [title, tone, whyTab]) {
     return [h("h2", title), notStarted && h("div.error", errorView({ ...notStarted, hint: "", remedies })),
       h("div.actions", link("See why", whyTab), link("Environment variables", "env"), isProgram(app) && link("Database", "database"))];
   }
-  return [h("h2", title), ...(app.remarks ?? []).map(findingView),
-    app.private ? privacy.node : app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
-    h("div.actions", link("View app"))];
+  return [h("h2", title), ...(app.remarks ?? []).map(findingView), ...entrances, h("div.actions", link("View app"))];
 }
 
-export function addView(root) {
+function addForm() {
   const name = field("name", "Name", textInput("shop.example.com"), "The host name visitors use, or any single word.");
   const source = field("source", "Source", textInput("https://github.com/me/shop.git"),
     "A well-known app from below, a git URL, npm:NAME for an app from npm, or the path of a directory or archive on the server.");
@@ -102,9 +109,7 @@ export function addView(root) {
   const file = archive(source);
   const variables = variablesField();
   const database = databaseField(["ask", "Ask me if the app needs one"], ["none", "None"]);
-  const textFields = [name, source, ref, variables, database];
-  const fields = [...textFields, file];
-  for (const item of textFields) if (item.name in draft) item.control.value = draft[item.name];
+  const fields = [name, source, ref, variables, database, file];
   const submit = h("button.btn.primary", "Install and start");
   const progress = h("span.summary", { role: "status" });
   const table = variableForm(progress);
@@ -118,11 +123,15 @@ export function addView(root) {
   const job = h("div");
   const result = h("section.card.stack", { hidden: true, "aria-label": "Result" });
   const privacy = privateNotice();
+  const links = rendered(addresses);
   let view = null;
   let scrolledTo = null;
   let added = null;
+  let planned = null;
 
   async function order() {
+    const twice = Object.keys(table.get()).find((key) => Object.hasOwn(variables.get(), key));
+    if (twice) throw Object.assign(new Error(), { faults: [{ key: "env", problem: `has ${twice}, which is also in the table below` }] });
     const env = { ...variables.get(), ...table.get() };
     const body = { answers: { database: database.control.value }, config: Object.keys(env).length ? { env } : {} };
     const from = await sourceOf(source, file, progress);
@@ -133,7 +142,10 @@ export function addView(root) {
 
   async function add(app) {
     const body = plan.corrected(await order());
-    if (!apps.has(app) && await table.offer(app, body)) return;
+    if (!apps.has(app) && await table.offer(app, body)) {
+      if (!form.isConnected) toast(`${app} is not installed yet`, "warn", "Add app is waiting for its environment variables.");
+      return;
+    }
     view = jobView(app);
     job.replaceChildren(view.node);
     const ended = await install(app, { ...body, start: true });
@@ -142,10 +154,9 @@ export function addView(root) {
     plan.reset();
     table.reset();
     variables.control.value = "[]";
-    draft = {};
     added = { app, job: ended, title: "" };
     draw();
-    if (form.contains(document.activeElement) || document.activeElement === document.body) result.querySelector(".actions a").focus();
+    if (form.contains(document.activeElement) || (form.isConnected && document.activeElement === document.body)) result.querySelector(".actions a").focus();
   }
 
   function draw() {
@@ -155,13 +166,13 @@ export function addView(root) {
     show(result, added);
     if (!added) return;
     const [title, tone, whyTab] = verdict(added.app, added.job);
-    const latest = apps.get(added.app) ?? added.job.app, isPrivate = latest.private;
+    const latest = apps.get(added.app) ?? added.job.app;
     privacy.draw(latest);
-    if (title === added.title && isPrivate === added.job.app.private) return;
-    added.job.app.private = isPrivate;
+    links.update(!latest.private && latest.urls.length && { urls: latest.urls, certificate: latest.certificate });
+    if (title === added.title) return;
     added.title = title;
     result.className = `card stack outcome is-${tone}`;
-    result.replaceChildren(...resultContent(added.app, added.job, privacy, [title, tone, whyTab]).filter(Boolean));
+    result.replaceChildren(...resultContent(added.app, added.job, [privacy.node, links.node], [title, tone, whyTab]).filter(Boolean));
   }
 
   /** Run `work(app)` for the form, and show its faults. */
@@ -174,10 +185,11 @@ export function addView(root) {
       showFaults(fields, [{ key: "name", problem: "is missing" }]);
       return;
     }
-    plannedApps.set(app, async (changes) => {
+    planned = [app, async (changes) => {
       if (actions.work.has(app)) throw new Error("Please wait until the installation has finished.");
       await plan.load(app, await order(), changes);
-    });
+    }];
+    plannedApps.set(...planned);
     added = null;
     show(result, false);
     for (const item of [submit, planButton]) ariaDisable(item, true);
@@ -206,12 +218,39 @@ export function addView(root) {
     file.control.dispatchEvent(new Event("change"));
     name.control.focus();
   });
-  root.append(heading("Add an app", button("Add from this server", addFromServer)), form, plan.node, result, job, catalog);
+  const hasVariables = () => variables.control.value !== "[]" || Object.keys(table.get()).length > 0;
+  const hasInput = () => hasVariables() || file.file || [name, source, ref].some(({ control }) => control.value);
+  // A build's record has the name and source, but no variables.
+  const isRecorded = () => builds.some(({ app }) => app === name.control.value.trim());
+  unsaved.set(addForm, () => hasVariables() || (hasInput() && !isRecorded()));
+  return {
+    hasInput,
+    isFor: (app) => name.control.value.trim() === app,
+    fill(build) {
+      name.control.value = build.app;
+      source.control.value = build.source;
+      ref.control.value = build.ref;
+    },
+    open(root) {
+      if (planned) plannedApps.set(...planned);
+      root.append(heading("Add an app", button("Add from this server", addFromServer)), form, plan.node, result, job, catalog);
+    },
+    draw,
+  };
+}
+
+/** `again` names an app whose first build has failed. */
+export async function addView(root, again = "") {
+  if (!kept?.hasInput() || (again && !kept.isFor(again))) {
+    const failed = again && await request("GET", appPath(again, "builds")).then((answer) => answer.builds[0], () => null);
+    kept = addForm();
+    if (failed) kept.fill(failed);
+  }
+  kept.open(root);
   function close() {
     plannedApps.clear();
-    plan.reset();
-    // Don't leave the draft to the next user after a logout.
-    draft = sessionKey() ? Object.fromEntries(textFields.map((item) => [item.name, item.control.value])) : {};
+    // Don't leave the input to the next user after a logout.
+    if (!sessionKey()) kept = null;
   }
-  return { title: "Add an app", draw, close };
+  return { title: "Add an app", draw: kept.draw, close };
 }

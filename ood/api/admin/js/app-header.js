@@ -2,6 +2,7 @@
 
 import * as actions from './actions.js';
 import { lazy, rights } from './api.js';
+import { dismissSigns, maintain } from './app-dialogs.js';
 import { h, rendered, show, text } from './dom.js';
 import { tryAction } from './failures.js';
 import { appLink } from './format.js';
@@ -46,12 +47,12 @@ function actionsOn(app) {
     {
       label: maintenance ? 'End maintenance' : 'Start maintenance',
       when: isAdmin && isSite(app),
-      run: () => actions.maintain(name, maintenance),
+      run: () => maintain(name, maintenance),
     },
     {
       label: 'Dismiss intrusion alerts',
       when: isAdmin && hasAlerts,
-      run: () => actions.dismissSigns(name),
+      run: () => dismissSigns(name),
     },
     {
       label: 'Make private',

@@ -33,7 +33,7 @@ export function applyMessages(job, values) {
     else if (value.app) Object.assign(job, { ended: "succeeded", app: value.app, notStarted: value.notStarted?.error });
     else {
       if (value.elapsedMs) Object.assign(job, { elapsed: value.elapsedMs, heard: performance.now() });
-      if (value.step && job.steps.at(-1)?.step !== value.step) job.steps.push({ step: value.step, at: value.elapsedMs });
+      if (value.step && job.steps.at(-1)?.step !== value.step) job.steps.push({ step: value.step, at: value.elapsedMs, isFinal: value.final });
       job.tasks = value.tasks ?? job.tasks;
       if (value.line) job.lines.push(value.line);
     }
@@ -186,10 +186,10 @@ export function jobView(app, { isAboveList = false } = {}) {
   const state = badge("launching");
   const time = h("span.summary");
   const body = jobBody();
-  const cancel = button("Cancel", () => {
-    actions.work.set(app, "Cancelling");
-    redraw();
-    dismiss(app);
+  const cancel = button("Cancel", async () => {
+    cancel.disabled = true;
+    await dismiss(app);
+    cancel.disabled = false;
   }, { class: "btn danger changes" });
   const node = h("section.card.job", { hidden: true, "aria-label": "Deployment" },
     h("div.heading", h("h2", "Deployment"), state.node, time, h("div.actions", cancel)), body.nodes);
@@ -208,7 +208,8 @@ export function jobView(app, { isAboveList = false } = {}) {
       state.set(...outcome(job, apps.get(app)));
       show(text(time, duration(elapsed(job))), !isBrief);
       body.draw(isBrief ? { ...job, steps: [], lines: job.failure ? job.lines : [] } : job);
-      show(cancel, !job.ended);
+      // A new app starts after its build has ended.
+      show(cancel, !job.ended && current?.state === "running" && !job.steps.at(-1)?.isFinal);
     },
   };
 }
@@ -225,7 +226,7 @@ export function pendingAppView(app) {
     await dismiss(app);
     location.hash = "#/";
   }, { class: "btn changes" });
-  const retry = h("a.btn.primary.changes", { href: "#/add" }, "Add it again");
+  const retry = h("a.btn.primary.changes", { href: `#/add/${encodeURIComponent(app)}` }, "Add it again");
   const rowActions = h("div.actions", retry, dismissButton);
   const message = h("p.summary");
   return {

@@ -7,6 +7,7 @@ import { h, show, text } from "./dom.js";
 import { duration } from "./format.js";
 import { redraw } from "./live.js";
 import { badge, toast } from "./ui.js";
+import { needsPage } from "./unsaved.js";
 
 const BADGES = { "": ["launching", "running"], succeeded: ["online", "succeeded"] };
 const LOST = { message: "The connection to ood was lost", hint: "See the history for the result" };
@@ -38,7 +39,7 @@ async function follow(app, path, order, title, onStart) {
 export function startCloning(app, route, order, { title, verb }) {
   if (work.has(app)) throw new Error(`${app} is busy. Please wait until that has finished.`);
   return unlessUnsafe(verb, (unisolated) => new Promise((resolve, reject) => {
-    follow(app, appPath(app, route), { ...order, unisolated }, title, resolve).then(resolve, reject);
+    needsPage(follow(app, appPath(app, route), { ...order, unisolated }, title, resolve)).then(resolve, reject);
   }), "unisolated");
 }
 

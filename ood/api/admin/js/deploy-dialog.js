@@ -141,9 +141,8 @@ export async function deployDialog(name, preset = {}) {
     ok: 'Deploy',
     body,
     fields: [ref, ...options],
-    submit: async () => {
-      const from = await sourceOf(source, file, progress);
-      if (!body.isConnected) return; // cancelled during the upload
+    submit: async (stoppable) => {
+      const from = await stoppable((signal) => sourceOf(source, file, progress, signal));
       await startDeployment(name, {
         source: unmasked(from, origin) || undefined,
         ref: ref.control.value.trim() || undefined,

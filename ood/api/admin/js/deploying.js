@@ -9,6 +9,7 @@ import { beginAction, tryAction } from "./failures.js";
 import { bytes, percent } from "./format.js";
 import { confirmLosses, isAboutLosses } from "./losses.js";
 import { field, newId, textInput, toast } from "./ui.js";
+import { needsPage } from "./unsaved.js";
 
 /** Show a question from the build; resolve with the answer, or null if there is none. */
 export function askQuestion({ message, option, choices }) {
@@ -100,29 +101,32 @@ function beginUpload(file) {
   return request("POST", "/uploads", { name: file.name, size: file.size });
 }
 
-async function sendChunks(file, id, onProgress) {
-  for (let sent = 0; sent < file.size; sent += CHUNK_BYTES) {
-    onProgress(sent / file.size);
-    await request("PUT", `/uploads/${id}?offset=${sent}`, file.slice(sent, sent + CHUNK_BYTES));
+async function sendChunks(file, id, onProgress, signal) {
+  try {
+    for (let sent = 0; sent < file.size; sent += CHUNK_BYTES) {
+      onProgress(sent / file.size);
+      await needsPage(request("PUT", `/uploads/${id}?offset=${sent}`, file.slice(sent, sent + CHUNK_BYTES), signal));
+    }
+  } catch (problem) {
+    await removeUpload(id);
+    throw signal?.aborted ? problem : new Error(`${file.name} was not uploaded: ${problem.message}`);
   }
 }
 
+const removeUpload = (id) => request("DELETE", `/uploads/${id}`).catch(() => {}); // it also expires
+
 /** Upload a file in chunks; return its path on the server. */
-export async function upload(file, onProgress = () => {}) {
+export async function upload(file, onProgress = () => {}, signal) {
   const { upload: id, path } = await beginUpload(file);
-  await sendChunks(file, id, onProgress);
+  await sendChunks(file, id, onProgress, signal);
   return path;
 }
 
 /** Upload a file, return the result of `use(path)`, and remove the file from the server. */
 export async function withUpload(file, onProgress, use) {
   const { upload: id, path } = await beginUpload(file);
-  try {
-    await sendChunks(file, id, onProgress);
-    return await use(path);
-  } finally {
-    await request("DELETE", `/uploads/${id}`).catch(() => {}); // it also expires
-  }
+  await sendChunks(file, id, onProgress);
+  return needsPage(use(path)).finally(() => removeUpload(id));
 }
 
 /** A file input with a drop zone. Choosing a file clears the source field, and vice versa. */
@@ -148,10 +152,8 @@ export function archive(sourceField) {
 }
 
 /** Return the form's source: the text, or else the path of the archive after uploading it. */
-export async function sourceOf(sourceField, { file }, status) {
+export async function sourceOf(sourceField, { file }, status, signal) {
   const value = sourceField.control.value.trim();
   if (value || !file) return value;
-  const path = await upload(file, (share) => text(status, `Uploading: ${percent(share * 100)}`));
-  text(status, "");
-  return path;
+  return upload(file, (share) => text(status, `Uploading: ${percent(share * 100)}`), signal).finally(() => text(status, ""));
 }

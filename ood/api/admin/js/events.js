@@ -1,15 +1,12 @@
-// The History view, and the feed of actions that other views embed.
+// The feed of actions, for History and the views that embed it.
 
 import { List, attribute, h, icon, show, text } from "./dom.js";
 import { appLink, dateTime, escapeRegExp, onMachine } from "./format.js";
-import { apps, link, polled, redraw } from "./live.js";
+import { apps, link, polled } from "./live.js";
 import { forRole } from "./role-text.js";
-import { button, heading, searchInput } from "./ui.js";
 
 /** This machine announces its new lines; those of a cluster's other machines come by asking. */
 const RELOAD_MS = 15_000;
-const LINES_AT_FIRST = 125;
-const LINES_MAX = 2000;
 const OUTCOMES = {
   running: ["busy spin", "busy", "running"], done: ["ok", "online", ""], partial: ["warn", "warning", "partly done"],
   failed: ["bad", "errored", "failed"], interrupted: ["warn", "warning", "interrupted"],
@@ -61,18 +58,4 @@ export function feed(query) {
       return actions.length;
     },
   };
-}
-
-export async function eventsView(root, app) {
-  const search = searchInput("Search the history");
-  let limit = LINES_AT_FIRST;
-  const list = feed(() => ({ limit, search: search.value.trim(), ...app && { app } }));
-  const older = button("Show older", () => {
-    limit *= 2;
-    redraw();
-  });
-  search.addEventListener("input", redraw);
-  root.append(heading(app ? `History of ${app}` : "History", search, h("a.btn.changes", { href: "#/notifications" }, "Notifications")), list.node, h("div.actions", older));
-  await list.ready;
-  return { title: "History", draw: () => show(older, list.draw() === limit && limit < LINES_MAX) };
 }

@@ -3,7 +3,7 @@
 import { appPath, followSteps, request } from './api.js';
 import { dialog } from './dialog.js';
 import { h } from './dom.js';
-import { dateTime, escapeControls } from './format.js';
+import { appLink, dateTime, escapeControls } from './format.js';
 import { field, textInput, toast } from './ui.js';
 
 /**
@@ -12,11 +12,21 @@ import { field, textInput, toast } from './ui.js';
  * @property {string} path
  * @property {() => unknown} reload called after a change
  * @typedef {{ name: string, type: string, size: number, modified: string, isLink: boolean,
- *   writable: boolean, persistence: 'persistent' | 'temporary' | 'release' | 'mixed' }} Entry
+ *   writable: boolean, persistence: 'persistent' | 'temporary' | 'release' | 'mixed' | 'separate' |
+ *   'missing' }} Entry
  */
 
-export const NOT_KEPT =
-  'An update sets this aside if it came with the release, or if the app could load it as code. To keep it, commit it, or have its path added to the setting shared.';
+/** @type {Partial<Record<Entry['persistence'], string>>} */
+export const CAUTIONS = {
+  temporary:
+    'An update sets this aside if it came with the release, or if the app could load it as code. To keep it, commit it, or have its path added to the setting shared.',
+  separate:
+    "This is only in the data directory. If the app should serve it, move it to the same path in the app's directory.",
+};
+
+/** @type {(app: string, path: string) => string} */
+export const linkTo = (app, path) =>
+  appLink(app, path ? `files/${encodeURIComponent(path)}` : 'files');
 
 /** @type {(app: string, action: string, body: object) => Promise<any>} */
 export const post = (app, action, body) => request('POST', appPath(app, 'files', action), body);
@@ -40,28 +50,28 @@ export async function edit({ app, path, reload }, { writable, persistence }) {
   const reason = writable
     ? 'It has mixed line endings, which saving would change.'
     : 'It is read-only, because it comes with the release.';
-  const doc = mayEdit ? (persistence === 'temporary' ? NOT_KEPT : '') : reason;
+  const doc = mayEdit ? CAUTIONS[persistence] : reason;
   async function submit() {
     await request('PUT', address, { path, version, content: area.value.replaceAll('\n', newline) });
     toast(`Saved ${escapeControls(path)}`, 'ok', 'The app may need a restart to read it.');
     reload();
   }
-  const opened = area.value;
-  const node = dialog({
+  dialog({
     title: escapeControls(path),
     ok: 'Save',
     fields: [field('content', 'Content', area, doc)],
     submit: mayEdit ? submit : undefined,
-  });
-  node.classList.add('wide');
-  node.addEventListener('cancel', (/** @type {Event} */ event) => {
-    if (area.value !== opened) event.preventDefault(); // Escape must not discard an edit
-  });
+  }).classList.add('wide');
 }
 
 /** @type {(target: Target, entry: Entry) => void} */
 export function rename({ app, path, reload }, entry) {
-  const name = field('name', 'New name', textInput());
+  const name = field(
+    'name',
+    'New name',
+    textInput(),
+    "To move it, enter a path in the app's directory, such as uploads/logo.png or ./logo.png."
+  );
   name.control.value = entry.name;
   dialog({
     title: `Rename ${escapeControls(entry.name)}`,
@@ -112,7 +122,6 @@ export function createDirectory({ app, path, reload }) {
 async function backupOptions(app) {
   /** @type {{ backups: { name: string, time: string }[] }} */
   const { backups } = await request('GET', appPath(app, 'files', 'backups'));
-  if (!backups.length) throw new Error(`${app} has no backup yet.`);
   return backups.map(({ name, time }) => h('option', { value: name }, dateTime(time)));
 }
 
@@ -122,12 +131,19 @@ async function backupOptions(app) {
  */
 export async function restore({ app, path, reload, copy }) {
   const options = copy ? [h('option', { value: copy }, copy)] : await backupOptions(app);
+  if (!options.length) {
+    dialog({
+      title: `${app} has no backup yet`,
+      body: h('p', 'Files can be restored once the first backup has run.'),
+    });
+    return;
+  }
   const where = field('path', 'File or directory', textInput('uploads/logo.png'));
   where.control.value = path;
   const backup = field('at', copy ? 'Intact copy' : 'Backup', h('select', options));
   const progress = h('p.doc', { role: 'status' });
   const effect =
-    'Later changes to it are lost. If it still exists, ood sets it aside and restarts the app.';
+    'It goes back to how it was then, so a directory loses the files that were added since. If it still exists, ood sets the current version aside and restarts the app.';
   dialog({
     title: copy ? 'Restore the file' : 'Restore from a backup',
     ok: 'Restore',
@@ -144,9 +160,18 @@ export async function restore({ app, path, reload, copy }) {
       if (result.failed[app]) throw new Error(result.failed[app]);
       const gaps = [...result.gaps, ...result.unrestored].map(({ text }) => text);
       if (result.down[app]) gaps.push(`${app} doesn't answer: ${result.down[app]}`);
-      const restored = `Restored ${escapeControls(order.path)}`;
-      if (gaps.length) toast(`${restored}, but something is wrong`, 'warn', gaps.join('\n'));
-      else toast(restored, 'ok', result.results[app].notes.join(' '));
+      const { notes, setAside } = result.results[app];
+      const title = `Restored ${escapeControls(order.path)}${gaps.length ? ', but something is wrong' : ''}`;
+      const lines = [...gaps, ...notes].map((line) => h('p', line));
+      const wayBack =
+        setAside &&
+        h(
+          'p',
+          h('a', { href: linkTo(app, setAside) }, 'Open the previous version'),
+          ', and use Rename to move a file back.'
+        );
+      if (lines.length) dialog({ title, body: [lines, wayBack || null] });
+      else toast(title);
     },
   });
 }

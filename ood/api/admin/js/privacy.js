@@ -71,7 +71,7 @@ export const passwordButton = (name, variable) =>
  * Says why a link would have no HTTPS yet; empty unless a certificate is on its way.
  * @param {Certificate} [certificate]
  */
-function httpsObstacle(certificate) {
+export function httpsObstacle(certificate) {
   if (certificate?.state === 'pending') return 'ood is obtaining a certificate for HTTPS …';
   if (certificate?.state === 'failed')
     return `It has no certificate for HTTPS: ${certificate.trouble.join('; ')}.`;

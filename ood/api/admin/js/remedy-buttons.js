@@ -2,6 +2,7 @@
 
 import * as actions from './actions.js';
 import { appPath, followSteps, request, rights } from './api.js';
+import { dismissSigns, maintain } from './app-dialogs.js';
 import { deployDialog, startDeployment } from './deploy-dialog.js';
 import { SUBMITTED, dialog } from './dialog.js';
 import { h } from './dom.js';
@@ -175,15 +176,13 @@ const FOR_ADMINISTRATORS = {
     ),
   start_maintenance: ({ app }) => ({
     label: 'Start maintenance',
-    open: () => actions.maintain(app, false),
+    open: () => maintain(app, false),
   }),
   end_maintenance: ({ app }) =>
-    confirmed('End maintenance', `Visitors can use ${app} again.`, async () =>
-      actions.maintain(app, true)
-    ),
+    confirmed('End maintenance', `Visitors can use ${app} again.`, async () => maintain(app, true)),
   dismiss_alerts: ({ app }) => ({
     label: 'Dismiss the alerts',
-    open: () => actions.dismissSigns(app),
+    open: () => dismissSigns(app),
   }),
   dismiss_step: ({ app, target }) =>
     confirmed('Dismiss', `ood won't show this for ${app} again.`, () =>

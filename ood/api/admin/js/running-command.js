@@ -17,6 +17,7 @@ export class RunningCommand {
   constructor(app, id) {
     this.path = appPath(app, 'commands', id);
     this.isOver = false;
+    this.isStopped = false;
   }
 
   /**
@@ -47,7 +48,7 @@ export class RunningCommand {
   async send(content, onProgress) {
     let sent = 0;
     try {
-      while (!this.isOver) {
+      while (!this.isOver && !this.isStopped) {
         const end = sent + CHUNK_BYTES >= content.size;
         const piece = content.slice(sent, sent + CHUNK_BYTES);
         const { accepted, closed } = await request('POST', `${this.path}/input?end=${end}`, piece);
@@ -63,6 +64,7 @@ export class RunningCommand {
   }
 
   async stop() {
+    this.isStopped = true;
     if (!this.isOver) await request('DELETE', this.path).catch(() => {}); // ood stops it by itself
   }
 }

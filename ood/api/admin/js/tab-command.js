@@ -5,6 +5,7 @@ import { h, show } from './dom.js';
 import { escapeControls, stripAnsi } from './format.js';
 import { RunningCommand } from './running-command.js';
 import { ariaDisable, button, errorText, field, textInput } from './ui.js';
+import { needsPage, unsaved } from './unsaved.js';
 
 /** Earlier output is dropped, so that the page stays quick. */
 const OUTPUT_CHARACTERS_MAX = 200_000;
@@ -16,6 +17,8 @@ const OUTPUT_CHARACTERS_MAX = 200_000;
  * @type {Map<string, Run>}
  */
 const runs = new Map();
+/** @type {Map<string, string>} each app's command line, whether or not it has run */
+const lines = new Map();
 
 /**
  * @param {string} app
@@ -86,14 +89,14 @@ export function commandTab(root, app) {
     const run = { line: line.control.value, output: '', outcome: '', tone: '', changed: update };
     runs.set(app, run);
     update();
-    execute(app, run);
+    needsPage(execute(app, run));
   }
 
   const earlier = runs.get(app);
-  if (earlier) {
-    earlier.changed = update;
-    line.control.value = earlier.line;
-  }
+  if (earlier) earlier.changed = update;
+  line.control.value = lines.get(app) ?? '';
+  line.control.addEventListener('input', () => lines.set(app, line.control.value));
+  unsaved.set(`command ${app}`, () => lines.get(app) && lines.get(app) !== runs.get(app)?.line);
   update();
   root.append(
     h('div.heading', h('h2', 'Run a command')),

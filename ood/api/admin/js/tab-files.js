@@ -4,8 +4,9 @@ import { appPath, request } from './api.js';
 import { h, show } from './dom.js';
 import { tryAction } from './failures.js';
 import * as dialogs from './file-dialogs.js';
-import { uploader } from './file-uploads.js';
-import { appLink, bytes, dateTime, escapeControls } from './format.js';
+import { linkTo } from './file-dialogs.js';
+import { uploaderOf } from './file-uploads.js';
+import { bytes, dateTime, escapeControls } from './format.js';
 import { badge, button, empty, searchInput } from './ui.js';
 
 /** @typedef {import('./file-dialogs.js').Entry} Entry */
@@ -18,11 +19,10 @@ const PERSISTENCE = {
   persistent: ['good', 'kept'],
   temporary: ['partial', 'may be set aside'],
   release: ['stopped', 'replaced; read-only'],
+  separate: ['partial', "not in the app's directory"],
+  missing: ['failed', 'target is missing'],
   mixed: null,
 };
-
-/** @type {(app: string, path: string) => string} */
-const linkTo = (app, path) => appLink(app, path ? `files/${encodeURIComponent(path)}` : 'files');
 
 /** @type {(app: string, path: string) => HTMLElement} */
 function breadcrumbs(app, path) {
@@ -50,7 +50,7 @@ function persistenceBadge({ persistence }) {
   if (!state) return h('span.doc', 'depends on the file');
   const { node, set } = badge(state);
   set(state, words);
-  if (persistence === 'temporary') node.title = dialogs.NOT_KEPT;
+  node.title = dialogs.CAUTIONS[persistence] ?? '';
   return node;
 }
 
@@ -75,8 +75,8 @@ function row(directory, entry) {
     [
       entry.type === 'directory'
         ? h('a', { href: linkTo(target.app, target.path) }, `${name}/`)
-        : name,
-      entry.isLink && h('small', ' symlink'),
+        : h('span', name),
+      entry.isLink && [' ', h('small', 'symlink')],
     ],
     isFile ? bytes(entry.size) : '–',
     dateTime(entry.modified),
@@ -157,15 +157,16 @@ export async function filesTab(root, app, path) {
     clearTimeout(timer);
     timer = window.setTimeout(directory.reload, SEARCH_DELAY_MS);
   });
-  const uploads = uploader();
+  const uploads = uploaderOf(app);
   const chooser = h('input', { type: 'file', multiple: true, hidden: true });
   chooser.addEventListener('change', () => {
     const files = [...chooser.files];
     chooser.value = '';
-    tryAction('The upload', () => uploads.upload(directory, files));
+    tryAction('The upload', () => uploads.upload(path, files));
   });
   const restoreDeleted = () => dialogs.restore({ ...directory, path: path && `${path}/` });
   const isData = path.split('/')[0] === '~';
+  uploads.reload = directory.reload;
   await load();
   root.append(
     h(
@@ -189,10 +190,15 @@ export async function filesTab(root, app, path) {
       )
     ),
     h('div.toolbar', breadcrumbs(app, path), search),
-    uploads.node,
+    uploads.progress,
+    uploads.notice,
     table,
     none,
     h('div.actions', previous, next)
   );
-  return { close: () => clearTimeout(timer) };
+  function close() {
+    clearTimeout(timer);
+    if (uploads.reload === directory.reload) uploads.reload = () => {};
+  }
+  return { close };
 }

@@ -10,6 +10,7 @@ import { count } from "./format.js";
 import { apps, reloadOn } from "./live.js";
 import { settingRow } from "./setting-row.js";
 import { button, clearWarnings, heading, newId, searchInput, showFaults, toast } from "./ui.js";
+import { unsaved } from "./unsaved.js";
 import { appVariables } from "./variable-table.js";
 
 /** Basic settings that are on the pages Environment and Domains. */
@@ -187,6 +188,7 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
     unsubscribe();
     throw problem;
   });
+  unsaved.set(draftKey, () => (!app || apps.has(app)) && entries.some((item) => item.edited));
   root.append(
     h("form.settings", { novalidate: true, "aria-label": `Settings of ${app || "the service"}`, onsubmit: submit },
       !basicOf && h("div.toolbar", search, h("label.inline", { for: onlySet.id }, onlySet, "Only changed settings")),

@@ -117,7 +117,7 @@ export function variableForm(status) {
       await streamJson('POST', appPath(app, 'first-plan'), unasked, undefined, follow);
       text(status, '');
       const rows = draw(last.result?.plans ?? {});
-      const waits = node.isConnected && rows.some((row) => !row.setBy && !row.default);
+      const waits = rows.some((row) => !row.setBy && !row.default);
       if (waits) node.focus();
       return waits;
     },
