@@ -87,7 +87,7 @@ OWN_FILES: Mapping[str, str] = {
 
 STARTERS: Mapping[str, str] = {
     "ood/cli/data/database_client.py": "a database's own program, as the site's user",
-    "ood/snapshots/copying/suspend.py": "says directory and environment",
+    "ood/system/suspend.py": "says directory and environment",
     "ood/databases/*program.py": "programs that ood has started without privileges",
     "ood/cli/server/install.py": "systemd's programs, for who types the command",
     "ood/cli/takeover/nginx/inherit.py": "nginx, from its own unit and with that environment",

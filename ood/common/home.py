@@ -7,6 +7,7 @@
 ``databases.json``        0600    the apps' databases, with passwords
 ``assets/``               0700    which hashed files of each release are public
 ``balancer.json``         0600    which of the kernel's L4 services are ood's
+``disk-stops.json``       0600    the apps that ood has stopped for filling a disk
 ``history.sqlite``        0600    the apps' statistics over hours and days
 ``actions.sqlite``        0600    what was done, and by whom
 ``settings/``             0700    earlier values of settings, with secrets

@@ -36,13 +36,18 @@ def _read(path: Path, kind: type[T], bytes_max: int) -> T | None:
         return None
 
 
-def _write(path: Path, content: object, *, durable: bool) -> None:
-    """Replace a file that only ood can read: an app's last lines may contain visitors' data."""
+def _write(path: Path, content: object, *, durable: bool) -> bool:
+    """Replace a file that only ood can read: an app's last lines may contain visitors' data.
+
+    :returns: whether that has worked.
+    """
     try:
         path.parent.mkdir(mode=0o700, exist_ok=True)
         replace_file(path, msgspec.json.encode(content), durable=durable)
     except OSError as error:
         _log.warn("{path} can't be written: {error}", path=path, error=error)
+        return False
+    return True
 
 
 class RecordFile(Generic[R]):
@@ -55,12 +60,14 @@ class RecordFile(Generic[R]):
         self._path = path
         self._kind = kind
         self.record = _read(path, kind, bytes_max) or kind()
+        self._is_saved = True
 
     def change(self, **values: object) -> None:
+        """Change the record, and save it if it differs from the file."""
         record = msgspec.structs.replace(self.record, **values)
-        if record != self.record:
+        if record != self.record or not self._is_saved:
             self.record = record
-            _write(self._path, record, durable=True)
+            self._is_saved = _write(self._path, record, durable=True)
 
     def forget(self) -> None:
         self.record = self._kind()

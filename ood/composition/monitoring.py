@@ -16,6 +16,7 @@ from ood.model.monitoring.resources import MachineUsage
 from ood.problems.sources.auth_servers import AuthServerProbe
 from ood.problems.sources.checkup import CheckupProbe
 from ood.problems.sources.databases import DatabaseProbe
+from ood.problems.sources.disk_stops import STOPS_FILE, DiskStops
 from ood.problems.sources.disks import DiskProbe
 from ood.problems.sources.errors import HttpErrorProbe
 from ood.problems.sources.example_values import UnsafeVariableSource
@@ -84,6 +85,13 @@ class MonitoringSubsystem:
             working=subsystems.is_working,
             problems=problems,
             in_thread=deferToThread,
+            processes=subsystems.runtime.memory,
+            stops=DiskStops(
+                home.path / STOPS_FILE,
+                store,
+                subsystems.controller.lifecycle,
+                subsystems.runtime.monitor.context.logs.notice,
+            ),
         )
         diagnostics.outages.databases = servers
         servers.shortage = lambda app, fault: diagnostics.data.of_server(app, fault)  # noqa: PLW0108 - loaded later

@@ -76,11 +76,11 @@ class Controller:
         self.readiness = readiness = ReadinessChecker(deps, machines)
         self.settings = ConfigCommands(deps, machines, deployments)
         self._statuses = statuses = AppStatuses(deps, machines, readiness)
-        self._lifecycle = AppLifecycle(
+        self.lifecycle = AppLifecycle(
             deps, machines, nodes=nodes, readiness=readiness, statuses=statuses
         )
         self.workers = WorkerCommands(deps, machines, nodes=nodes, statuses=statuses)
-        self.deletion = AppDeleter(deps, machines, locks, nodes=nodes, lifecycle=self._lifecycle)
+        self.deletion = AppDeleter(deps, machines, locks, nodes=nodes, lifecycle=self.lifecycle)
         self.release_commands = ReleaseCommands(
             deps,
             machines,
@@ -100,9 +100,9 @@ class Controller:
         self.init = self.settings.add
         self.configure = self.settings.change
         self.delete = self.deletion.delete
-        self.start = self._lifecycle.start
-        self.stop = self._lifecycle.stop
-        self.restart = self._lifecycle.restart
+        self.start = self.lifecycle.start
+        self.stop = self.lifecycle.stop
+        self.restart = self.lifecycle.restart
         self.scale = self.workers.scale
         self.send_signal = self.workers.send_signal
         self.run_job = self.workers.run_job

@@ -27,11 +27,12 @@ class RequestInFlight(msgspec.Struct, frozen=True, kw_only=True, rename="camel")
     age_ms: int | None = None
 
 
-class OutOfMemory(msgspec.Struct, frozen=True):
-    """An explanation of why a process was killed for its memory use, with advice."""
+class KillReason(msgspec.Struct, frozen=True):
+    """An explanation of why a process was killed for its use of memory or disk, with advice."""
 
     text: str
     remedy: Remedy
+    is_for_memory: bool = True
 
 
 class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

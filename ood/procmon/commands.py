@@ -148,7 +148,9 @@ class _Command:
         self._root.changed = self._changes.notify
         streams = StandardStreams(descriptors, order.terminal)
         self._tree = Launcher(app).start_command(order, self._root, streams)
-        self._consumer = MemoryConsumer(app.name, self._tree, app.settings.memory_limit)
+        self._consumer = MemoryConsumer(
+            app.name, self._tree, app.settings.memory_limit, is_one_off=True
+        )
         self._result: RunResult | None = None
         self._is_over = False
 
@@ -178,14 +180,14 @@ class _Command:
 
     async def supervise(self, forget: Callable[[_Command], None]) -> None:
         """Wait until the command exits or is ended; then end the processes that are left."""
-        root, consumers = self._root, self._context.memory.consumers
-        consumers.add(self._consumer)
+        root, memory = self._root, self._context.memory
+        memory.consumers.add(self._consumer)
         try:
             await self._changes.until(
                 lambda: self._result is not None or root.exited, math.inf, WAKE_SECONDS
             )
             self._result = self._result or self._own_result()
-            consumers.discard(self._consumer)
+            memory.remove(self._consumer)
             # An interactive shell ignores SIGTERM.
             signum = signal.SIGHUP if self._order.yields == WHEN_IDLE else signal.SIGTERM
             deadline = self._context.clock.seconds() + STOP_SECONDS

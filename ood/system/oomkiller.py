@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from ood.common.clock import PeriodicCall
 from ood.errors import Remedy
-from ood.model.death import OutOfMemory
+from ood.model.death import KillReason
 from ood.model.remedies import setting_remedy
 from ood.system import machine, processes
 from ood.system.processtree import ProcessTree
@@ -37,9 +37,10 @@ ADD_MEMORY = Remedy("add memory or swap, see", "ood help memory")
 
 @dataclass(eq=False)
 class MemoryConsumer:
-    """A worker, job run or command whose processes ood may kill to free memory.
+    """A worker, job run or command whose processes ood may kill to free memory, or to save a disk.
 
     :ivar limit_bytes: the app's ``memoryLimit`` setting.
+    :ivar is_one_off: whether it is a command, build or job, which nothing starts again.
     :ivar killed: the reason, once ood has killed the processes.
     """
 
@@ -47,9 +48,10 @@ class MemoryConsumer:
     tree: ProcessTree
     limit_bytes: int | None = None
     is_build: bool = False
-    killed: OutOfMemory | None = None
+    is_one_off: bool = False
+    killed: KillReason | None = None
 
-    def killed_by_kernel(self) -> OutOfMemory | None:
+    def killed_by_kernel(self) -> KillReason | None:
         """Explain a kill by the kernel, if the consumer's own limit has caused one."""
         group = self.tree.group
         if self.limit_bytes and group is not None and group.had_oom_kill():
@@ -65,6 +67,7 @@ class OomKiller(PeriodicCall):
     :param available: returns the available memory and swap, in bytes.
     :param total: returns the server's memory, in bytes.
     :ivar consumers: the workers, jobs and builds that may be killed; callers add and remove them.
+    :ivar finished: the number of one-off consumers that have been removed, by app.
     :ivar setting: the value of ``memoryReserve``.
     """
 
@@ -78,10 +81,15 @@ class OomKiller(PeriodicCall):
     ) -> None:
         super().__init__(clock, CHECK_SECONDS_MAX, self._check)
         self.consumers: set[MemoryConsumer] = set()
+        self.finished: Counter[str] = Counter()
         self.setting: int | None = None
         self._available, self._total = available, total
         self._dying: list[processes.Process] = []
         self._killed_at = 0.0
+
+    def remove(self, consumer: MemoryConsumer) -> None:
+        self.consumers.discard(consumer)
+        self.finished[consumer.app] += consumer.is_one_off
 
     @property
     def reserve_bytes(self) -> int:
@@ -134,7 +142,7 @@ class OomKiller(PeriodicCall):
         is_recent = self._clock.seconds() - self._killed_at < EXIT_SECONDS
         return is_recent and any(processes.read(process.pid) for process in self._dying)
 
-    def _kill(self, consumer: MemoryConsumer, why: OutOfMemory) -> None:
+    def _kill(self, consumer: MemoryConsumer, why: KillReason) -> None:
         consumer.killed = why
         self._dying, self._killed_at = consumer.tree.alive(), self._clock.seconds()
         processes.send_signal(self._dying, signal.SIGKILL)
@@ -158,15 +166,15 @@ def _choose(sizes: Mapping[MemoryConsumer, int], least_bytes: int) -> MemoryCons
     return max(ranks, key=ranks.__getitem__, default=None)
 
 
-def _over_reserve(victim: MemoryConsumer, size: int) -> OutOfMemory:
+def _over_reserve(victim: MemoryConsumer, size: int) -> KillReason:
     text = f"it used {size >> 20} MB when the server ran out of memory (memoryReserve)"
     if victim.is_build:
-        return OutOfMemory(text, ADD_MEMORY)
+        return KillReason(text, ADD_MEMORY)
     advice = f"if its memory use keeps growing, the app has a leak; otherwise {ADD_MEMORY.text}"
-    return OutOfMemory(text, Remedy(advice, ADD_MEMORY.steps))
+    return KillReason(text, Remedy(advice, ADD_MEMORY.steps))
 
 
-def _over_limit(app: str, limit: int) -> OutOfMemory:
+def _over_limit(app: str, limit: int) -> KillReason:
     megabytes = limit >> 20
     remedy = setting_remedy("if it needs more", app, "memoryLimit", f"{2 * megabytes}M")
-    return OutOfMemory(f"it reached its memoryLimit of {megabytes}M", remedy)
+    return KillReason(f"it reached its memoryLimit of {megabytes}M", remedy)

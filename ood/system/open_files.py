@@ -30,6 +30,24 @@ def writable_files(pids: Iterable[int]) -> dict[str, int]:
     return dict(filter(None, _map_descriptors(pids, describe)))
 
 
+def written_files(pids: Iterable[int]) -> list[tuple[str, os.stat_result]]:
+    """Return the path and status of the regular files that processes have open for writing."""
+
+    def describe(link: Path) -> tuple[str, os.stat_result] | None:
+        status = link.stat()
+        is_written = stat.S_ISREG(status.st_mode) and link.lstat().st_mode & stat.S_IWUSR
+        return (os.readlink(link), status) if is_written else None
+
+    return [*filter(None, _map_descriptors(pids, describe))]
+
+
+def deleted_files(pids: Iterable[int]) -> list[os.stat_result]:
+    """Return the deleted files that still take space, because processes have them open."""
+    found = _map_descriptors(pids, Path.stat)
+    deleted = (status for status in found if stat.S_ISREG(status.st_mode) and not status.st_nlink)
+    return list({(status.st_dev, status.st_ino): status for status in deleted}.values())
+
+
 def is_connected_to(pids: Iterable[int], ports: Collection[int]) -> bool:
     """Whether a process has a TCP connection to one of these ports, on any host."""
     sockets, suffixes = set[str](), tuple(f":{port:04X}" for port in ports)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
@@ -13,6 +14,7 @@ import msgspec
 import psutil
 
 from ood.common import userfiles
+from ood.common.cgroups import read_words
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -81,7 +83,7 @@ def has_busy_thread(pid: int) -> bool:
         stats = [(task / "stat").read_bytes() for task in Path(f"/proc/{pid}/task").iterdir()]
     except OSError:
         return True
-    return not all(stat.rpartition(b")")[2].startswith(b" S") for stat in stats)
+    return not all(stat.rpartition(b")")[2].startswith((b" S", b" T")) for stat in stats)
 
 
 def listening_ports(processes: Iterable[Process]) -> list[int]:
@@ -125,6 +127,16 @@ def held_bytes(pid: int) -> int:
     return (
         sum(int(status_field(pid, field) or 0) for field in ("RssAnon", "RssShmem", "VmSwap")) << 10
     )
+
+
+def io_counters(pid: int) -> Counter[str]:
+    """Return the fields of ``/proc/PID/io``, which include children that were waited for.
+
+    :raises ValueError: the process is gone.
+    """
+    with acting_as_owner(pid):
+        words = read_words(Path(f"/proc/{pid}/io"))
+    return Counter({name[:-1]: int(n) for name, n in zip(words[::2], words[1::2], strict=True)})
 
 
 def status_field(pid: int, field: str) -> str:

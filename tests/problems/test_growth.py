@@ -85,3 +85,12 @@ class CulpritTests(SynchronousTestCase):
         log = self.disk / "shop/debug.log"
         self.patch(diskgrowth.time, "sleep", lambda _: log.write_bytes(b"x" * 1_500_000))
         self.assertEqual(self.grown(), ["shop/debug.log"])
+
+    def test_directory_is_named_instead_of_its_newest_entry(self) -> None:
+        def add(name: str) -> None:
+            (file := self.disk / "shop/uploads" / name).parent.mkdir(exist_ok=True)
+            file.write_bytes(b"x" * 1_500_000)
+
+        for name in ("newest", "today/newest"):
+            self.patch(diskgrowth.time, "sleep", lambda _, name=name: add(name))
+            self.assertEqual(self.grown(), ["shop/uploads"])

@@ -24,7 +24,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.userfiles import READ_ONLY_MODE, identity_of
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
-from ood.snapshots.copying import sqlite, suspend
+from ood.snapshots.copying import sqlite
 from ood.snapshots.copying.file_index import FileIndex
 from ood.snapshots.copying.tree_copier import (
     ReadAccess,
@@ -35,7 +35,7 @@ from ood.snapshots.copying.tree_copier import (
 )
 from ood.snapshots.copying.unchanged_files import ReusableFiles
 from ood.snapshots.replaceable_directory import open_app_directory
-from ood.system import live_copy
+from ood.system import live_copy, suspend
 from tests.support.ood import wait_until
 
 SITE, OTHER = 61_001, 61_002

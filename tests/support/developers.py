@@ -32,8 +32,7 @@ class DeveloperCase(SynchronousTestCase):
     def setUp(self) -> None:
         if os.geteuid() != 0 or not landlock.version():
             raise SkipTest("only root can sandbox an app, with Landlock")
-        self.service = RunningOod()
-        self.addCleanup(self.service.close)
+        self.service = self.create_service()
         self.service.start()
         self.app, self.other = (f"{name}{os.getpid()}.test" for name in ("shop", "blog"))
         self.source = write_source(self.service.directory / "source", 1)
@@ -42,6 +41,11 @@ class DeveloperCase(SynchronousTestCase):
             self.service.ood("init", name, str(self.source), "-s", "shared", "themes/")
         self.as_app(f"echo {SECRET} >~/secret", self.other)
         self.secret = self.service.home / "apps" / self.other / "data/secret"
+
+    def create_service(self) -> RunningOod:
+        service = RunningOod()
+        self.addCleanup(service.close)
+        return service
 
     def as_app(self, script: str, app: str = "") -> str:
         return self.service.ood("run", app or self.app, "--", "sh", "-ec", script)

@@ -27,7 +27,10 @@ from ood.model.status import AppStatus
 
 
 class AppLifecycle:
-    """Starts, stops and restarts an app together with its components."""
+    """Starts, stops and restarts an app together with its components.
+
+    :ivar on_stop: called with each app that a command stops, even if it isn't running.
+    """
 
     def __init__(
         self,
@@ -44,6 +47,7 @@ class AppLifecycle:
         self._nodes = nodes
         self._readiness = readiness
         self._statuses = statuses
+        self.on_stop: Callable[[str], None] = lambda _: None
         self._directories = DirectoryReader(deps, machines, readiness.steps)
 
     @deferred
@@ -62,6 +66,13 @@ class AppLifecycle:
             raise
         status = await self._readiness.after_start(status, *warnings)
         return status.with_findings(*await exposure_findings(self._deps, name))
+
+    async def start_single(self, name: str, is_wanted: Callable[[], bool]) -> None:
+        """Start an app without its components, unless a command has stopped it meanwhile."""
+        await self._deps.moves().claim(name, False)
+        await self._deps.snapshots.resumed(name)
+        if is_wanted():
+            await self._deps.change_app(name, running=True)
 
     async def _start(self, name: str, warnings: list[Finding], *, now: bool = True) -> None:
         """Start an app without its components, and check that it works.
@@ -115,11 +126,15 @@ class AppLifecycle:
         app = self._store.document.app(name)
         may_be_paused_elsewhere = app.maintenance is not None and not app.running
         async with self._machines.cluster_lock(name) if may_be_paused_elsewhere else nullcontext():
-            # An app that fills the disk must be stoppable.
-            await self._deps.change_app(name, must_last=False, running=False)
+            self.on_stop(name)
+            await self.begin_stop(name)
+        await self._machines.settled(name)
+
+    async def begin_stop(self, name: str) -> None:
+        """Mark an app as stopped, even on a full disk, without waiting for its workers."""
+        await self._deps.change_app(name, must_last=False, running=False)
         self._deps.first_start.findings.pop(name, None)
         self._readiness.findings.pop(name, None)
-        await self._machines.settled(name)
 
     @deferred
     async def restart(self, name: str, verify: bool = True) -> AppStatus:

@@ -376,7 +376,7 @@ class StepRunner:
     def _watch_memory(self, errors: CommandErrors) -> Iterator[Callable[[int], None]]:
         """Yield a function that registers a process with ood's OOM killer until the block ends.
 
-        :raises ReleaseError: the OOM killer has killed it.
+        :raises ReleaseError: it was killed for its use of memory or disk.
         """
         started: list[MemoryConsumer] = []
 
@@ -384,13 +384,16 @@ class StepRunner:
             app, tree = self.context.env["OOD_APP"], ProcessTree(self.runner.clock, pid)
             self._cpu.watch(app, pid)
             # Unlike a build, a migration can't simply be repeated, so it doesn't go first.
-            started.append(MemoryConsumer(app, tree, is_build=not self.has_migrated))
+            started.append(
+                MemoryConsumer(app, tree, is_build=not self.has_migrated, is_one_off=True)
+            )
             self._memory.consumers.update(started)
 
         try:
             yield on_start
         finally:
-            self._memory.consumers.difference_update(started)
+            for consumer in started:
+                self._memory.remove(consumer)
         if started and (why := started[0].killed):
             raise ReleaseError(f"{self._step} failed: {why.text}", why.remedy, errors.lines)
 

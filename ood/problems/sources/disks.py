@@ -12,10 +12,11 @@ from shlex import join, quote
 from typing import NamedTuple
 
 from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.atomic import RESERVED_BYTES_MAX, RESERVED_SHARE
-from ood.common.background import InThread
+from ood.common.background import Background, InThread, deferred
 from ood.common.clock import wall_time
 from ood.common.home import StateDirectory
 from ood.common.speed import monitoring_speed
@@ -32,8 +33,11 @@ from ood.problems.sources.checks import (
     previous_troubles,
     shared_machine_paths,
 )
+from ood.problems.sources.core.filling import SCALES, Room
 from ood.problems.sources.core.growth import GrowthForecast
 from ood.problems.sources.core.words import join_names, needed_by_clause
+from ood.problems.sources.disk_reserve import ReserveContext, ReserveEnforcer
+from ood.problems.sources.disk_stops import DiskStops
 from ood.problems.sources.volumes import (
     APPS,
     MOUNTS,
@@ -45,6 +49,7 @@ from ood.problems.sources.volumes import (
 )
 from ood.problems.wording import display_name
 from ood.system.accounts import find_account
+from ood.system.oomkiller import OomKiller
 from ood.system.programs.protocol import HelperProgramError
 from ood.system.runner import Runner
 from ood.text.durations import rough_duration
@@ -58,6 +63,8 @@ LOCATIONS_SECONDS = 600.0
 """Interval at which links are followed again, if neither settings nor mounts change."""
 FREEING_SECONDS = 120.0
 """Pause between attempts to free a disk."""
+FRUITLESS_SECONDS = 60.0
+"""Pause after an attempt that has freed nothing, while the disk is about to be full."""
 FREED_SECONDS = 3600.0
 """Time for which a problem mentions what ood has removed."""
 RECENT_SECONDS = 86_400.0
@@ -124,6 +131,8 @@ class _Disk:
 
     :ivar at: the time of ``levels``.
     :ivar was_calm: whether ood did no work of its own then.
+    :ivar fruitless_at: the last time that ood found nothing to remove.
+    :ivar enforcer: runs its :class:`ReserveEnforcer`.
     :ivar freed: what ood has removed, by time.
     :ivar grown: the paths that fill it, with their sizes; None during the search for them.
     """
@@ -134,13 +143,15 @@ class _Disk:
     at: float = 0.0
     was_calm: bool = False
     freeing_at: float = -math.inf
+    fruitless_at: float = -math.inf
+    enforcer: Background = field(default_factory=Background)
     freed: dict[float, list[str]] = field(default_factory=dict)
     searched_at: float = -math.inf
     grown: tuple[str, ...] | None = ()
 
 
 class DiskProbe(PeriodicProbe):
-    """Reports disks that are full, filling up, read-only or hanging, and frees space.
+    """Reports disks that are full, filling up, read-only or hanging, and keeps their reserves.
 
     :param more_locations: returns the data directories of database servers.
     :param working: whether ood is deploying or backing up, which fills disks for a while.
@@ -158,6 +169,8 @@ class DiskProbe(PeriodicProbe):
         working: Callable[[], bool],
         problems: ProblemService,
         in_thread: InThread,
+        processes: OomKiller,
+        stops: DiskStops,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._home, self._store, self._more_locations = home, store, more_locations
@@ -172,12 +185,29 @@ class DiskProbe(PeriodicProbe):
         )
         self._disks: dict[str, _Disk] = {}
         self._basis: object = None
-        self._is_freeing = False
+        self._freeing = DeferredLock()
+        self._stops = stops
+        self._reserve_context = ReserveContext(
+            clock,
+            in_thread,
+            runner,
+            processes,
+            stops,
+            directories=self._directories_of,
+            is_shared=lambda path, app: bool(self._disks[path].volume.apps - {app}),
+            free=self._free_now,
+        )
         self._predicted = set(previous_troubles(problems.unresolved(), KIND, TroubleRelation.NONE))
 
     def startService(self) -> None:
         super().startService()
         self._begin()  # the page shows the figures
+
+    @deferred
+    async def stopService(self) -> None:
+        await super().stopService()
+        for disk in self._disks.values():
+            await disk.enforcer.stop()
 
     def usage(self) -> tuple[DiskUsage, ...]:
         return tuple(
@@ -224,11 +254,23 @@ class DiskProbe(PeriodicProbe):
                 troubles.append(_trouble(disk, "has become read-only", remedy))
                 continue
             self._free_if_due(disk)
+            if disk.levels and not disk.enforcer:
+                disk.enforcer.run(
+                    "keeping the reserve of a disk",
+                    ReserveEnforcer(path, self._reserve_context).run(),
+                )
             if trouble := self._judge(disk, known.get(path)):
                 troubles.append(trouble)
             else:
                 disk.searched_at = -math.inf
-        return troubles
+        rooms = {path: _rooms(disk.levels) for path, disk in self._disks.items()}
+        self._stops.review(rooms, self._background)
+        return [*troubles, *self._stops.troubles(rooms)]
+
+    def _directories_of(self, app: str) -> list[str]:
+        locations = write_locations(self._home, self._store.document)
+        own = (location.path for location in locations if app in location.apps)
+        return [str(self._home.apps / app), *own]  # a new app is built before it is configured
 
     async def _find_disks(self) -> None:
         document, more, mounts = (
@@ -254,7 +296,9 @@ class DiskProbe(PeriodicProbe):
             raise UnavailableError("a mount doesn't respond")
         if volumes is not None:
             self._basis = basis
-            self._disks = {volume.path: self._disk(volume) for volume in volumes}
+            before, self._disks = self._disks, {one.path: self._disk(one) for one in volumes}
+            for path in before.keys() - self._disks.keys():
+                _ = before[path].enforcer.stop()
 
     def _disk(self, volume: Volume) -> _Disk:
         disk = self._disks.get(volume.path)
@@ -273,7 +317,7 @@ class DiskProbe(PeriodicProbe):
             return ()
 
     def _record(self, disk: _Disk, levels: tuple[_Level, ...]) -> None:
-        now, is_calm = self._now(), not self._working() and not self._is_freeing
+        now, is_calm = self._now(), not self._working() and not self._freeing.locked
         if is_calm and disk.was_calm:
             for growth, before, level in zip(disk.growths, disk.levels, levels, strict=False):
                 growth.add(now - disk.at, before.free - level.free)
@@ -321,22 +365,36 @@ class DiskProbe(PeriodicProbe):
         disk.grown = tuple(f"{path} ({resource.show(size)})" for path, size in sizes.items())
 
     def _free_if_due(self, disk: _Disk) -> None:
-        is_due = self._now() - disk.freeing_at >= FREEING_SECONDS and not self._is_freeing
+        is_due = self._now() - disk.freeing_at >= FREEING_SECONDS and not self._freeing.locked
         if is_due and _is_tight(disk.levels):
-            self._is_freeing, disk.freeing_at, disk.was_calm = True, self._now(), False
             self._background.run("freeing disk space", self._free(disk))
 
-    async def _free(self, disk: _Disk) -> None:
+    async def _free_now(self, path: str) -> bool:
+        disk = self._disks[path]
+        return self._now() - disk.fruitless_at >= FRUITLESS_SECONDS and await self._free(disk)
+
+    async def _free(self, disk: _Disk) -> bool:
+        """Free space if a disk is tight; return whether there was anything to remove."""
+
         async def is_needed() -> bool:
             return _is_tight(await self._measure(disk.volume.path))
 
-        try:
-            if freed := await self._cleanup.free(
-                disk.volume.path, disk.volume.locations, is_needed
-            ):
-                disk.freed[self._now()] = freed
-        finally:
-            self._is_freeing = False
+        async with self._freeing:
+            if not await is_needed():
+                return False
+            disk.freeing_at, disk.was_calm = self._now(), False
+            freed = await self._cleanup.free(disk.volume.path, disk.volume.locations, is_needed)
+        if freed:
+            disk.freed[self._now()] = freed
+        else:
+            disk.fruitless_at = self._now()
+        return bool(freed)
+
+
+def _rooms(levels: Iterable[_Level]) -> tuple[Room, ...]:
+    return tuple(
+        Room(one.free, one.total, scale) for one, scale in zip(levels, SCALES, strict=False)
+    )
 
 
 def _is_tight(levels: Iterable[_Level]) -> bool:

@@ -48,8 +48,8 @@ def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause
 def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
     if death.ending is Ending.NOT_SPAWNED:
         return CrashCause("start", hint=[_applied(remedy, app) for remedy in death.spawn_remedies])
-    if death.out_of_memory is not None:
-        return CrashCause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.remedy)
+    if (why := death.kill_reason) is not None:
+        return CrashCause(OOM_KILL if why.is_for_memory else "killed", why.text, why.remedy)
     if death.ending is Ending.KILL_TIMEOUT:
         text = "allow more time than its longest job takes"
         remedy = setting_remedy(text, app, "killTimeout", "TIME", then="")

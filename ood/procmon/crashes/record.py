@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from ood.errors import Remedy
-from ood.model.death import OutOfMemory, RequestInFlight, SandboxDenial
+from ood.model.death import KillReason, RequestInFlight, SandboxDenial
 from ood.model.document import App
 from ood.procmon.core.advice import NO_APP_FACTS, AppFacts
 from ood.procmon.core.crashreport import UncaughtException
@@ -67,7 +67,7 @@ class WorkerDeath:
     :ivar code: its exit status, if it exited by itself.
     :ivar signal: the signal that killed it, if one did.
     :ivar refusal: its sandbox's last denial, if its last lines show one.
-    :ivar out_of_memory: set if ``memoryLimit`` or ``memoryReserve`` had it killed.
+    :ivar kill_reason: set if it was killed for its use of memory or disk.
     :ivar spawn_remedies: what to do if no process could be started.
     """
 
@@ -80,7 +80,7 @@ class WorkerDeath:
     signal: int | None = None
     evidence: CrashFacts = NO_EVIDENCE
     refusal: SandboxDenial | None = None
-    out_of_memory: OutOfMemory | None = None
+    kill_reason: KillReason | None = None
     spawn_remedies: tuple[Remedy, ...] = ()
     ending: Ending = Ending.EXITED
     other_ports: tuple[int, ...] = ()

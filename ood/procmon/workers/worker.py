@@ -20,7 +20,7 @@ from ood.common.cgroups import WorkerCgroup
 from ood.common.clock import wall_time
 from ood.detect.facts import Facts
 from ood.interfaces import Backend
-from ood.model.apps.types import WORKER
+from ood.model.apps.types import JOB, WORKER
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import PendingHandoff
 from ood.procmon.baseapp import BaseApp, needs_new_workers
@@ -138,7 +138,9 @@ class Worker:
                 lost=self.endpoints.channel_lost,
             )
         context.resources.roots.add(self.pid)
-        self._consumer = MemoryConsumer(app.name, self.tree, self.settings.memory_limit)
+        self._consumer = MemoryConsumer(
+            app.name, self.tree, self.settings.memory_limit, is_one_off=self.settings.type == JOB
+        )
         context.memory.consumers.add(self._consumer)
         if record.own_port is not None:
             context.taken_ports.add(record.own_port)
@@ -460,7 +462,7 @@ class Worker:
             self.root.transport.loseConnection()
         context.taken_ports.discard(self._record.own_port or 0)
         context.resources.roots.discard(self.pid)
-        context.memory.consumers.discard(self._consumer)
+        context.memory.remove(self._consumer)
         was_stopped = not self._has_died and self.root.signal != signal.SIGKILL
         self.app.data_files.ended(self.files, was_stopped=was_stopped)
         self._gone(self)
@@ -521,7 +523,7 @@ class Worker:
             code=root.code,
             signal=root.signal,
             evidence=evidence,
-            out_of_memory=self._consumer.killed or at_limit,
+            kill_reason=self._consumer.killed or at_limit,
             refusal=self.app.refusals.last_in(self.settings, evidence.log),
         )
 

@@ -26,13 +26,13 @@ from ood.snapshots.copying.directory_entries import (
 from ood.snapshots.copying.file_index import FileIndex, FileRecord, version_to_record
 from ood.snapshots.copying.metadata import Owner, copy_metadata
 from ood.snapshots.copying.sqlite import DamagedDatabaseError, UnreadableDatabaseError
-from ood.snapshots.copying.suspend import suspend_processes
 from ood.snapshots.copying.unchanged_files import ReusableFiles
 from ood.system.acls import Acls
 from ood.system.elf import is_program
 from ood.system.filecopy import link_open_file
 from ood.system.live_copy import CHANGING_SECONDS, NEW_FILE_FLAGS, FileCopier, seconds_since
 from ood.system.readonly import is_read_only_file
+from ood.system.suspend import suspend_processes
 
 IDLE_SECONDS = 60.0
 """Time without a write after which a database is copied ahead, as it is unlikely to change."""
