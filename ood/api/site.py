@@ -41,6 +41,7 @@ from ood.api.operations.commands import CommandHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.erasure import EraseApp, ErasureHandlers
+from ood.api.operations.exports import ExportHandlers
 from ood.api.operations.files import FileHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.mail import MailHandlers
@@ -81,6 +82,7 @@ from ood.interfaces.backups import IBackups, IMoves
 from ood.interfaces.clones import IClones
 from ood.interfaces.data import IDatabaseAdmin
 from ood.interfaces.diagnostics import IDiagnostics
+from ood.interfaces.exports import IAppExports
 from ood.interfaces.incidents import IIncidentCommands
 from ood.interfaces.mail import IMail
 from ood.interfaces.privacy import IPrivacy
@@ -166,6 +168,7 @@ class Api:
         backups: IBackups | None = None,
         erase: EraseApp | None = None,
         clones: IClones | None = None,
+        exports: Callable[[], IAppExports] | None = None,
         profiles: IProfiles | None = None,
         privacy: IPrivacy | None = None,
         variables: FindVariables | None = None,
@@ -239,6 +242,7 @@ class Api:
             VariableHandlers(controller, variables, resolved_variables),
             CatalogHandlers(),
             CloneHandlers(controller, clones),
+            ExportHandlers(controller, exports),
             ProfileHandlers(controller, profiles),
             PrivacyHandlers(controller, privacy),
             RenameHandlers(controller, renames),

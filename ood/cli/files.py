@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import os
-import secrets
 import stat
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from ood.common import userfiles
@@ -23,7 +21,7 @@ def save_file(file: str, text: str) -> None:
         if is_stream(file):
             Path(file).write_text(text, encoding="utf-8")
             return
-        with replacing(file) as output, open(output, "wb", closefd=False) as stream:
+        with userfiles.replacing(file) as output, open(output, "wb", closefd=False) as stream:
             stream.write(text.encode())
             with suppress(KeyError, ValueError, PermissionError):
                 os.fchown(output, int(os.environ["SUDO_UID"]), int(os.environ["SUDO_GID"]))
@@ -44,25 +42,3 @@ def is_stream(file: str) -> bool:
         is_special = stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode)
         return is_special and userfiles.owner_of(file) in {0, os.geteuid()}
     return False
-
-
-@contextmanager
-def replacing(file: str) -> Iterator[int]:
-    """Provide a new file that takes the place of ``file`` once it is on the disk."""
-    directory, final = os.path.split(file)
-    new = os.path.join(directory, f".ood-{secrets.token_hex(8)}")
-    output = userfiles.open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
-    try:
-        yield output
-        os.fsync(output)
-        with userfiles.open_parent(new, follow=False) as (above, name):
-            os.replace(name, final, src_dir_fd=above, dst_dir_fd=above)
-            listing = os.open(".", userfiles.DIRECTORY_FLAGS, dir_fd=above)
-        try:
-            os.fsync(listing)
-        finally:
-            os.close(listing)
-    finally:
-        os.close(output)
-        with suppress(OSError), userfiles.open_parent(new, follow=False) as (above, name):
-            os.unlink(name, dir_fd=above)

@@ -107,7 +107,7 @@ def init_command(invocation: Invocation, /, app: str, **options: Any) -> None:
     directory or --cwd.
 
     SOURCE can also be app:NAME from ood catalog, or app:FILE with a recipe of your own. Such an app
-    stays private until you publish it.
+    stays private until you publish it. An archive from ood export --app brings its data along.
     """
     add_app(invocation, app, options)
 
@@ -118,9 +118,11 @@ def add_app(invocation: Invocation, app: str, options: Mapping[str, Any]) -> Non
     values = _given(options)
     _check_one_kind(options)
     if options["source"]:
+        from ood.cli.data.app_archive import init_from_archive, is_app_archive
         from ood.cli.deploying.first_deployment import init_from_source
 
-        init_from_source(invocation, app, options, values)
+        init = init_from_archive if is_app_archive(options["source"]) else init_from_source
+        init(invocation, app, options, values)
         return
     if options["upstreams"]:
         _add_proxy_app(invocation, app, values)

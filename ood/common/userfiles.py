@@ -339,6 +339,28 @@ def open_file(
         raise OSError(errno.EINVAL, "it is not a file", name)
 
 
+@contextmanager
+def replacing(file: str) -> Iterator[int]:
+    """Provide a new file that takes the place of ``file`` once it is on the disk."""
+    directory, final = os.path.split(file)
+    new = os.path.join(directory, f".ood-{os.urandom(8).hex()}")
+    output = open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    try:
+        yield output
+        os.fsync(output)
+        with open_parent(new, follow=False) as (above, name):
+            os.replace(name, final, src_dir_fd=above, dst_dir_fd=above)
+            listing = os.open(".", DIRECTORY_FLAGS, dir_fd=above)
+        try:
+            os.fsync(listing)
+        finally:
+            os.close(listing)
+    finally:
+        os.close(output)
+        with suppress(OSError), open_parent(new, follow=False) as (above, name):
+            os.unlink(name, dir_fd=above)
+
+
 def read_file(path: str | os.PathLike[str], bytes_max: int) -> bytes:
     """Read the beginning of a regular file, as the user who controls its path.
 

@@ -51,6 +51,7 @@ from ood.control.metrics import (
 from ood.databases.clients import ClientRunner
 from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, IStore, Metric
+from ood.interfaces.exports import IAppExports
 from ood.model.access.grants import METRICS_GRANT
 from ood.model.app_mail import mail_placeholders, with_mail
 from ood.model.data.app_files import Persistence
@@ -137,6 +138,7 @@ def make_api(
         storage=subsystems.storage,
         moves=subsystems.moves,
         clones=subsystems.cloning.clones,
+        exports=partial(_make_exports, subsystems),
         profiles=diagnostics.profiles,
         privacy=controller.make_privacy(subsystems.public_url),
         variables=controller.deps.records.variables.table,
@@ -240,6 +242,22 @@ def api_services(base: SharedResources, api: Api) -> list[IService]:
 def _web_url(subsystems: Subsystems) -> str:
     domain = subsystems.store.document.settings.web_domain
     return subsystems.public_url(domain, WEB_INTERFACE_APP) if domain else ""
+
+
+def _make_exports(subsystems: Subsystems) -> IAppExports:
+    from ood.control.exports import service, workspace  # noqa: PLC0415 - rarely used
+
+    controller = subsystems.controller
+    context = workspace.ExportContext(
+        controller.deps,
+        subsystems.base.home,
+        subsystems.state.archives,
+        subsystems.runtime.databases,
+        controller.machines,
+        controller.locks,
+        controller.settings,
+    )
+    return service.AppExports(context)
 
 
 def _make_founder(subsystems: Subsystems) -> IClusterFounder:

@@ -468,13 +468,14 @@ class IAppArchives(ISnapshotBase):
     unreported: IUnreportedRestores = Attribute("The restores whose callers may miss the result.")
 
     def save(
-        app: str, directory: Path, pieces: IPieceUploader | None = None
+        app: str, directory: Path, pieces: IPieceUploader | None = None, *, whole: bool = False
     ) -> Awaitable[Sequence[DataGap]]:
         """Write a consistent archive of an app into an empty directory; return what it lacks.
 
         The app keeps running. Unreadable files cause an error that names them.
 
         :param pieces: takes what needs no consistent copy, and dumps that are too large.
+        :param whole: ignore ``backupExclude``, and save nothing that surrounds the app.
         :raises PartlySavedError: the archive is usable, but lacks the app's own directory.
         :raises BackupInterruptedError: it has given way to a command.
         """

@@ -104,6 +104,7 @@ class AppTests(ApiCase):
                 "erase_app",
             }
             needs_cluster = "/standby" in operation.path or "/unsynced" in operation.path
+            new_here |= operation.name == "import_app"
             if "{app}" not in operation.path or new_here or needs_cluster:
                 continue
             bodies = {

@@ -20,6 +20,8 @@ WITHOUT_THE_SITES_MACHINE = {
     "dump_database": "the same, and the browser downloads from here",
     "download_file": "the browser downloads from here, so the error names the app's machine",
     "keep_standby_copy": "the administrator chooses a copy by running it there",
+    "export_app": "the file is written here, so the error names the app's machine",
+    "import_app": "the file is here, and the new app runs where its data is",
     "move_app": "is refused in a cluster",
     "rename_app": "is refused in a cluster",
     "continue_move": "is refused in a cluster",

@@ -80,6 +80,7 @@ def response_schemas() -> Schema:
         "ErasureEvent": _steps("the result or an error", result=reference("Erasure")),
         "PlanEvent": _steps("the plans or an error", result=object_of({"plans": _PLANS})),
         "CloneEvent": _steps("the clone or an error", result=reference("CloneResult")),
+        "ArchiveEvent": _steps("the result or an error", result=reference("ArchiveResult")),
         "RehearsalEvent": _steps("the findings or an error", result=reference("RehearsalResult")),
         "MemberMoveEvent": _steps("the result or an error", result=reference("MemberMoveResult")),
         "MoveEvent": _steps("the result or an error", result=reference("MoveState")),

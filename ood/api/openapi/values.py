@@ -29,6 +29,7 @@ from ood.model.cluster.members import (
 )
 from ood.model.cluster.recovery import MergedFiles, RecoveryPlan
 from ood.model.cluster.risks import LossRiskList
+from ood.model.data.app_archive import ArchiveResult
 from ood.model.data.app_files import FileList, TextFile
 from ood.model.data.backups import (
     BACKUP_STATES,
@@ -91,6 +92,7 @@ def struct_schemas() -> Schema:
             BackupRepository,
             BackupSet,
             BackupStatus,
+            ArchiveResult,
             Build,
             CertificateStatus,
             ClientProgram,

@@ -13,6 +13,7 @@ from ood.api.operations.commands import CommandHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.erasure import ErasureHandlers
+from ood.api.operations.exports import ExportHandlers
 from ood.api.operations.files import FileHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.mail import MailHandlers
@@ -48,6 +49,7 @@ GROUPS = (
     VariableHandlers,
     CatalogHandlers,
     CloneHandlers,
+    ExportHandlers,
     ProfileHandlers,
     PrivacyHandlers,
     RenameHandlers,

@@ -1042,6 +1042,10 @@ if TYPE_CHECKING:
         compared: bool
         oldReleaseFault: str
 
+    class ArchiveResult(TypedDict):
+        notes: list[str]
+        gaps: list[DataGap]
+
     class LatestProfile(TypedDict):
         profile: CpuProfile | None
 

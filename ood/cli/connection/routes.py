@@ -223,6 +223,14 @@ def rehearse_update(app: str) -> ProgressRequest[responses.RehearsalResult]:
     return ProgressRequest("POST", app_path(app, "rehearsal"))
 
 
+def export_app(app: str) -> ProgressRequest[responses.ArchiveResult]:
+    return ProgressRequest("POST", app_path(app, "export"))
+
+
+def import_app(app: str) -> ProgressRequest[responses.ArchiveResult]:
+    return ProgressRequest("POST", app_path(app, "import"))
+
+
 def get_profile(app: str) -> Request[responses.LatestProfile]:
     return Request("GET", app_path(app, "profile"))
 

@@ -21,11 +21,12 @@ from typing import Any
 from ood.cli.apps.relay import RelayedStream, open_pty, relay
 from ood.cli.connection import responses
 from ood.cli.console.input import STDIN, read_text
-from ood.cli.files import is_stream, replacing
+from ood.cli.files import is_stream
 from ood.common import userfiles
 from ood.common.atomic import write_error_remedy
 from ood.common.descriptors import create_memfd, read_memfd
 from ood.common.system import SYSTEM_PATH
+from ood.common.userfiles import replacing
 from ood.errors import OodError
 from ood.model.data.altered_tables import ATTEMPTS, altered_table_warnings, altered_tables
 from ood.model.logins import NO_FILES, SECRET_FILE

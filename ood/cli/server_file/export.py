@@ -1,4 +1,4 @@
-"""``ood export``: prints the server as a file."""
+"""``ood export``: prints the server as a file, or writes an app's archive."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import click
 import yaml
 
 from ood.cli.connection import routes
+from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.common.atomic import replace_file
@@ -37,15 +38,34 @@ _Dumper.add_representer(
     "ood export > server.yaml",
     "ood export --secrets secrets.env > server.yaml",
     "ood export --schema > server.schema.json",
+    "ood export --app shop.example --to shop.tar",
 )
 @click.option("--schema", is_flag=True, help="Print the file's JSON Schema instead.")
 @click.option("--secrets", metavar="FILE", help="Write the references' values to this file.")
-def export_command(invocation: Invocation, schema: bool, secrets: str | None) -> None:
-    """Print the server's settings, apps, databases and jobs as YAML.
+@click.option("--app", type=APP, metavar="APP", help="Write this app's archive instead.")
+@click.option("--to", metavar="FILE", help="The archive's name (default: APP.tar).")
+def export_command(
+    invocation: Invocation, schema: bool, secrets: str | None, app: str | None, to: str | None
+) -> None:
+    """Print the server's settings as YAML, or write one app's archive.
 
     A value that may be secret becomes a reference to an environment variable. The apps' data isn't
     included. See: ood help server-file
+
+    An app's archive has its code, files, databases and variables, and nothing of the server. It
+    runs elsewhere with ood init, or by its README. See: ood help leaving
     """
+    if app is not None:
+        from ood.cli.data.app_archive import export_app
+
+        if schema or secrets is not None:
+            raise click.UsageError("--app can't be combined with --schema or --secrets")
+        if to == "-":
+            raise click.UsageError("--to needs the name of a regular file")
+        export_app(invocation, app, to or f"{app}.tar")
+        return
+    if to is not None:
+        raise click.UsageError("--to needs --app")
     if schema and secrets is not None:
         raise click.UsageError("--schema can't be combined with --secrets")
     if secrets is not None and (secrets == "-" or not _is_replaceable(Path(secrets))):

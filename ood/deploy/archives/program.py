@@ -10,6 +10,7 @@ from ood.deploy.archives.download import download
 from ood.deploy.archives.entry import NO_ARCHIVE, ArchiveError, NoArchiveError, UnpackRequest
 from ood.deploy.archives.extractor import Extractor
 from ood.deploy.archives.formats import is_archive, read_entries, translate_archive_errors
+from ood.model.data.app_archive import MANIFEST
 from ood.system.programs.protocol import FAILED, HelperProgramError
 
 MEMORY_BYTES_MAX = 1 << 30
@@ -46,6 +47,9 @@ def unpack(archive: IO[bytes], root: str, keep: str) -> None:
     """
     extract(archive, root, keep)
     names = os.listdir(root)
+    if MANIFEST in names:  # as a static site, it would publish the app's dumps and variables
+        hint = "create a new app from the file as it was exported, with the command line"
+        raise ArchiveError("it is an exported app, not source code", hint)
     within = f"{root}/{names[0]}"
     if len(names) == 1 and os.path.isfile(within) and not os.path.islink(within):
         file = open(within, "rb")  # noqa: SIM115 - it is closed where it is read

@@ -60,12 +60,19 @@ class BackupSaver(AppSnapshots):
     """The layer of the snapshot service that saves an app's data for a backup."""
 
     async def save(
-        self, name: str, directory: Path, pieces: IPieceUploader | None = None
+        self,
+        name: str,
+        directory: Path,
+        pieces: IPieceUploader | None = None,
+        *,
+        whole: bool = False,
     ) -> Sequence[DataGap]:
         version, listing = self._version(name), None
         if pieces is not None:
             listing = await self._snapshots.with_room(partial(self._store_files, name, pieces))
-        return await self._save(name, SavedAppDirectory(directory), version, pieces, listing)
+        return await self._save(
+            name, SavedAppDirectory(directory), version, pieces, listing, whole=whole
+        )
 
     def interrupt_save(self, name: str) -> None:
         self._interrupt_backup(name)
@@ -150,6 +157,8 @@ class BackupSaver(AppSnapshots):
         version: object,
         pieces: IPieceUploader | None,
         listing: InPlaceFiles | None,
+        *,
+        whole: bool,
     ) -> Sequence[DataGap]:
         async with self._locked(name):
             for fault in self.trouble(name) if self._recovery.is_pending(name) else ():
@@ -160,7 +169,7 @@ class BackupSaver(AppSnapshots):
             interrupt = self._saving[name] = Interruption()
             try:
                 inventory = await self._saver.inventory(
-                    name, app, excluding=app.backup_exclude, for_backup=True
+                    name, app, excluding=() if whole else app.backup_exclude, for_backup=not whole
                 )
                 write = partial(self._write, name, app, inventory, target, pieces)
                 saved_app = await self._snapshots.with_room(write)

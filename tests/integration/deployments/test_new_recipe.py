@@ -147,3 +147,16 @@ class NewRecipeTests(SynchronousTestCase):
         self.follow("wrong-owner")
         self.run_as_app("echo b >>content/images/2024/a; touch content/images/2024/b")
         self.assertEqual(secret.stat().st_uid, 0)
+
+    def test_exported_app_keeps_its_recipe_and_content_through_updates(self) -> None:
+        self.install("app:ghost")
+        self.run_as_app("printf old >content/images/old")
+        recipe = self.service.json("config", "-a", "blog")["recipe"]
+        archive = str(self.service.directory / "blog.tar")
+        self.service.ood("export", "--app", "blog", "--to", archive)
+        self.service.ood("delete", "blog", "--purge", "--yes")
+        self.service.ood("init", "blog", archive)
+        self.service.ood("start", "blog")
+        self.assertEqual(self.service.json("config", "-a", "blog")["recipe"], recipe)
+        self.assert_updates_keep_content()
+        self.assertEqual(self.page("/images/old"), "old")

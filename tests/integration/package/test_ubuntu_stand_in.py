@@ -78,16 +78,18 @@ class UbuntuStandInTests(SynchronousTestCase):
 
     def leave(self) -> None:
         run = self.server.run
-        save, *steps = shell_blocks(ROOT / "docs/guides/leaving.md")
-        run(save)
-        self.assertIn("DATABASE_URL=postgres", run("cat /root/shop.env"))
+        export, take_back, unpack, restore = shell_blocks(ROOT / "docs/guides/leaving.md")
+        run(f"{export}ood backup")
         key = json.loads(run("ood backup key --json"))["key"]
+        run(f"ood delete shop.example --purge --yes\n{take_back}{NOTES.format(80)} | grep a")
         run("apt-get purge ood; rm -rf /var/lib/ood; sudo -iu postgres dropdb shop_example")
-        for step in steps:
-            run(f"export RESTIC_REPOSITORY=/var/backups/ood RESTIC_PASSWORD={key}\n{step}")
+        run(f"{unpack}sed -n '/^```sh/,/^```/{{/^```/!p}}' README.md >/root/steps; . /root/steps")
         self.server.wait_for(NOTES.format(3000))
         notes = json.loads(run(f"{NOTES.format(3000)} -d b"))
         self.assertEqual(notes, {"version": 2, "rows": ["a", "b"], "uploads": ["a", "b"]})
-        run("sudo -u shop touch /srv/shop/app/.env; test -e /srv/shop/data/uploads/b.txt")
+        self.assertEqual(run("mariadb -Ne 'SELECT id FROM app_shop_example.people'"), "a\n")
+
+        run(f"export RESTIC_REPOSITORY=/var/backups/ood RESTIC_PASSWORD={key}\n{restore}")
+        self.assertEqual(run("cat /root/shop/app/uploads/a.txt"), "a")
         run("mariadb-admin create copy; cat /root/shop/databases/*/mariadb.sql | mariadb copy")
         self.assertEqual(run("mariadb -Ne 'SELECT id FROM copy.people'"), "a\n")

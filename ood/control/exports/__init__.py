@@ -1,0 +1,1 @@
+"""Writes one app's archive for its next owner, and creates an app from one."""
