@@ -72,6 +72,7 @@ NOT_OPENED = {
         "the lack of a backup; test_unfinished_work opens both",
     ],
     "file-uploads.js": ["replacing a file, which test_files opens"],
+    "erasure.js": ["what remains of an erased app"],
     "terms.js": ["the CA's terms, which test_first_screen opens"],
     "rename.js": ["the notes after a rename"],
     "tab-database.js": ["undoing the loading of a dump"],
