@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any, TypeVar
@@ -35,8 +37,18 @@ def read_accounts(path: Path | None, kind: type[T], title: str, loss: str) -> di
     return records
 
 
+def _overwrite(path: Path, content: bytes) -> None:
+    """Put JSON into the blocks that a file already has, if it fits, so that a restart finds it."""
+    with path.open("r+b") as file:
+        size = os.fstat(file.fileno()).st_size
+        if len(content) <= size:
+            file.write(content.ljust(size))
+            file.flush()
+            os.fsync(file.fileno())
+
+
 class AccountWriter:
-    """Writes one such file. A full disk only delays the saving of a removal."""
+    """Writes one such file. A full disk doesn't prevent a removal."""
 
     def __init__(self, path: Path | None, clock: IReactorTime) -> None:
         self._path, self._clock = path, clock
@@ -46,11 +58,14 @@ class AccountWriter:
         """Save the records, or raise ``OSError``."""
         if self._path is None:
             return
+        content = msgspec.json.format(msgspec.json.encode(records), indent=2)
         try:
-            replace_file(self._path, msgspec.json.format(msgspec.json.encode(records), indent=2))
+            replace_file(self._path, content)
         except OSError as error:
             if not (is_removal and error.errno in FULL_ERRORS):
                 raise
+            with suppress(OSError):  # a copy-on-write file system needs space even for this
+                _overwrite(self._path, content)
             self._cancel_retry()
             self._retry = self._clock.callLater(RETRY_SECONDS, self.write, records, is_removal=True)
         else:

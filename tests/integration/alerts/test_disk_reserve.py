@@ -272,7 +272,7 @@ class SshTests(SshCase):
         wait_until(lambda: json.dumps(self.api("/actions")).count(WHY) == 2, "the history says why")
         self.assertGreater(free_bytes(self.disk), 0)
 
-    def test_key_and_user_are_removed_on_a_full_disk_and_that_is_saved_later(self) -> None:
+    def test_key_and_user_are_removed_on_a_full_disk_for_good(self) -> None:
         subprocess.run(
             [*OOD, "user", "add", "bob", "--read-only"],
             input=b"a long passphrase\n",
@@ -288,6 +288,4 @@ class SshTests(SshCase):
         self.assertNotEqual(session.wait(), 0)
         self.assertNotEqual(self.ssh("true")[0], 0)
         self.assertEqual(self.api("/users")["users"], [])
-
-        (self.disk / "filler").unlink()
-        wait_until(lambda: not any(json.loads(file.read_text()) for file in files), "it is saved")
+        self.assertEqual([json.loads(file.read_text()) for file in files], [{}, {}])

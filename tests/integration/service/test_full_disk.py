@@ -81,7 +81,7 @@ class FullDiskTests(SynchronousTestCase):
         wait_until((self.service.home / "run" / "api.json").is_file, "the API is announced")
         self.assertEqual(self.state(), "stopped")
 
-    def test_token_is_revoked_on_a_full_disk_and_saved_once_there_is_space(self) -> None:
+    def test_token_is_revoked_on_a_full_disk_for_good(self) -> None:
         self.service.add_script("shop", SERVER)
         self.service.ood("token", "add", "ci", "--app", "shop", "--read-only")
         file = self.service.home / "tokens.json"
@@ -91,7 +91,4 @@ class FullDiskTests(SynchronousTestCase):
         self.fill()
         self.service.ood("token", "revoke", "ci")
         self.assertNotIn("shop", self.service.ood("token", "list"))
-        self.assertIn("ci", json.loads(file.read_text()))
-
-        (self.disk / "data").unlink()
-        wait_until(lambda: not json.loads(file.read_text()), "the revocation is saved")
+        self.assertEqual(json.loads(file.read_text()), {})
