@@ -8,8 +8,9 @@ Each kind has its button in ``api/admin/js/remedy-buttons.js``.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from shlex import quote
+from shlex import join, quote, split
 from typing import Any, Literal, TypeAlias
 
 THEN = " && "
@@ -25,6 +26,7 @@ COMMANDS = {
     "audit": "ood audit APP",
     "releases": "ood releases APP",
     "snapshots": "ood snapshots APP",
+    "plan": "ood plan APP --current",
     "certificates": "ood cert list",
     "certificate": "ood cert show TARGET",
     "backups": "ood backup list",
@@ -36,6 +38,7 @@ COMMANDS = {
     "restart": "ood restart APP",
     "scale": "ood scale APP TARGET",
     "deploy": "ood deploy APP TARGET",
+    "init": "ood init NAME SOURCE",
     "update": "ood update APP",
     "patch": "ood update APP --security",
     "apply_recipe": "ood update APP --new-recipe",
@@ -53,6 +56,9 @@ COMMANDS = {
     "restore_file": "ood restore APP --path TARGET",
     "back_up": "ood backup",
     "add_database": "ood database add APP TARGET",
+    "add_cron_job": "ood cron add APP",
+    "add_worker": "ood worker add APP TARGET",
+    "refresh_clone": "ood clone APP TARGET --refresh",
     "advance_sequences": "echo TARGET | ood database shell APP postgres",
     "start_service": "sudo systemctl start TARGET",
     "restart_service": "sudo systemctl restart TARGET",
@@ -69,7 +75,7 @@ _WITHOUT_SYSTEMD = {
     "start_service": "sudo service TARGET start",
     "restart_service": "sudo service TARGET restart",
 }
-_VERSION_OPTIONS = {"deploy": "--ref", "restore_file": "--at"}
+_VERSION_OPTIONS = {"deploy": "--ref", "init": "--ref", "restore_file": "--at"}
 
 
 @dataclass(frozen=True)
@@ -91,7 +97,7 @@ class RemedyAction:
     :ivar app: empty if it concerns the whole server.
     :ivar target: the release, snapshot, file, service or other thing that it acts on.
     :ivar version: the git ref to deploy, or the backup to restore from.
-    :ivar settings: the settings that ``configure`` changes.
+    :ivar settings: the settings that ``configure`` or ``init`` sets, or the parts of a task.
     :ivar flags: ``build`` and ``fresh`` for a deployment; ``sudo`` and ``sysv`` for the command.
     """
 
@@ -124,6 +130,11 @@ class RemedyAction:
         return " ".join((*sudo, *form, *map(_quoted, self._options())))
 
     def _options(self) -> Iterator[str]:
+        if self.kind in {"add_cron_job", "add_worker"}:
+            yield from self._task_options()
+            return
+        if self.kind == "init" and self.target:
+            yield from ("--database", self.target)
         if self.kind == "configure" and self.app:
             yield from ("-a", self.app)
         for each in self.settings:
@@ -131,6 +142,18 @@ class RemedyAction:
         if self.version and self.kind in _VERSION_OPTIONS:
             yield from (_VERSION_OPTIONS[self.kind], self.version)
         yield from (f"--{flag}" for flag in self.flags if flag in {"build", "fresh"})
+
+    def _task_options(self) -> Iterator[str]:
+        parts = {each.key: each.value or "" for each in self.settings}
+        if schedule := parts.get("schedule"):
+            yield from (schedule, "--name", self.target)
+        if timezone := parts.get("timezone"):
+            yield from ("--timezone", timezone)
+        words = [command := parts.get("command", "")]
+        with suppress(ValueError):  # it has an unmatched quote
+            if join(split(command)) == command:
+                words = split(command)
+        yield from ("--", *words)
 
 
 def _quoted(word: str) -> str:
@@ -161,7 +184,7 @@ def sequence(*parts: Steps) -> Steps:
 
 
 AppView: TypeAlias = Literal[
-    "why", "traffic", "profile", "log", "status", "audit", "releases", "snapshots"
+    "why", "traffic", "profile", "log", "status", "audit", "releases", "snapshots", "plan"
 ]
 ServerView: TypeAlias = Literal["status", "certificates", "backups", "cluster", "mail"]
 
@@ -203,6 +226,13 @@ def deploy(app: str, source: str = "", *, ref: str = "", build: bool = False) ->
     return RemedyAction("deploy", app, source, ref, flags=("build",) if build else ())
 
 
+def init(
+    settings: Mapping[str, str] | None = None, *, ref: str = "", database: str = ""
+) -> RemedyAction:
+    """Repeat the attempt to create an app, whose other arguments only the client knows."""
+    return RemedyAction("init", "", database, ref, _settings(settings or {}))
+
+
 def update(app: str, *, fresh: bool = False) -> RemedyAction:
     return RemedyAction("update", app, flags=("fresh",) if fresh else ())
 
@@ -221,9 +251,11 @@ def rollback(app: str, release: str = "") -> RemedyAction:
 
 def configure(app: str, settings: Mapping[str, str | None]) -> RemedyAction:
     """Change settings of an app, or without one of the server. None resets a setting."""
-    return RemedyAction(
-        "configure", app, settings=tuple(map(RemedySetting, settings, settings.values()))
-    )
+    return RemedyAction("configure", app, settings=_settings(settings))
+
+
+def _settings(values: Mapping[str, str | None]) -> tuple[RemedySetting, ...]:
+    return tuple(map(RemedySetting, values, values.values()))
 
 
 def undo(app: str, change: str) -> RemedyAction:
@@ -274,6 +306,20 @@ def back_up(*, sudo: bool = False) -> RemedyAction:
 
 def add_database(app: str, engine: str) -> RemedyAction:
     return RemedyAction("add_database", app, engine)
+
+
+def add_task(
+    app: str, name: str, command: str, schedule: str = "", timezone: str = ""
+) -> RemedyAction:
+    """Add a cron job or, without a schedule, a background worker."""
+    if not schedule:
+        return RemedyAction("add_worker", app, name, settings=_settings({"command": command}))
+    parts = {"schedule": schedule, "command": command, "timezone": timezone}
+    return RemedyAction("add_cron_job", app, name, settings=_settings(parts))
+
+
+def refresh_clone(original: str, name: str) -> RemedyAction:
+    return RemedyAction("refresh_clone", original, name)
 
 
 def advance_sequences(app: str, script: str) -> RemedyAction:

@@ -220,6 +220,15 @@ class ConflictError(OodError):
     http_status = 409
 
 
+class DeletedAppError(ConflictError):
+    """A name is taken by the data that a deleted app has left."""
+
+    def __init__(self, name: str) -> None:
+        free = "to free this one, add that app again, and delete it with its data (--purge)"
+        message = f"the data of a deleted app named {name} still exists"
+        super().__init__(message, ("choose another name", LossyRemedy(free)))
+
+
 class ConcurrentChangeError(ConflictError):
     """A conditional update failed, because the value has changed since the client read it."""
 

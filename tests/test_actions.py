@@ -39,8 +39,12 @@ class ActionTests(SynchronousTestCase):
 
     def test_command_line_accepts_every_kind(self) -> None:
         targets = {"scale": "2", "add_database": "postgres"}
-        for kind in COMMANDS:
-            program, *words = shlex.split(str(RemedyAction(kind, "shop", targets.get(kind, "a1"))))
+        examples = {kind: RemedyAction(kind, "shop", targets.get(kind, "a1")) for kind in COMMANDS}
+        examples["add_cron_job"] = actions.add_task("shop", "a1", "npm run a1", "@daily", "UTC")
+        examples["add_worker"] = actions.add_task("shop", "a1", "node a1.js")
+        examples["init"] = actions.init({"instances": "2"}, ref="main", database="postgres")
+        for kind, action in examples.items():
+            program, *words = shlex.split(str(action))
             if program == "ood":
                 self.assertEqual(command_fault(words, is_whole=True), "", kind)
 

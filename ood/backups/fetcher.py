@@ -43,9 +43,7 @@ class BackupFetcher:
         if not self.snapshot.has_all_pieces:
             raise BackupError(
                 f"a restic snapshot with data of {self.snapshot.app} was removed from this backup",
-                Remedy(
-                    "choose another one with --at; to list them", actions.show_server("backups")
-                ),
+                Remedy("choose another one (--at); to list them", actions.show_server("backups")),
             )
 
     @property

@@ -166,7 +166,7 @@ class Repositories:
         except WrongKeyError as error:
             if known:
                 raise
-            hint = "pass their recovery key with --key-file, or choose another directory"
+            hint = "give their recovery key (--key-file), or choose another directory"
             raise KeyNeededError(
                 f"there are already other backups in {repository}", hint
             ) from error

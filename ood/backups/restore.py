@@ -372,8 +372,8 @@ class _Restore:
         if saved.is_partial and (whole := newest_complete_backup(earlier, saved.app)):
             raise DataLossRiskError(
                 f"this backup of {saved.app} lacks the app's directory; to get both the "
-                f"directory and the newer data, restore with --at {quote(backup_name(whole.time))} "
-                "first, then restore this backup"
+                f"directory and the newer data, first restore the backup "
+                f"{quote(backup_name(whole.time))} (--at), then this one"
             )
 
     async def _restore_settings(self, saved: ResticSnapshot) -> None:

@@ -93,7 +93,7 @@ class FileCertificate:
             return
         self.warning = (
             f"the certificate of its issuer {signer} is missing from {self.paths.cert}: many "
-            "clients won't trust it (add it there, or with --chain)"
+            "clients won't trust it until you add it there or give it as the chain (--chain)"
             if signer
             else ""
         )

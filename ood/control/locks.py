@@ -90,7 +90,7 @@ class AppLocks:
         while name in self._tidying:
             await self._unlocked.wait()
         if name in self._busy:
-            hint = "wait until it has finished, or cancel it with Ctrl-C where it was started"
+            hint = "wait until it has finished, or cancel it where it was started"
             raise ConflictError(f"{name} is already being deployed, restored or moved", hint)
 
     @asynccontextmanager

@@ -23,6 +23,7 @@ from ood.model.document import App
 from ood.model.monitoring.mail import ADDRESS, APP_SMTP, SmtpServer
 from ood.model.monitoring.notify import NotifyTarget
 from ood.model.schema import changed_app
+from ood.model.values.kinds import ValueType
 from ood.model.values.placeholders import MAIL
 from ood.recipes.revisions import newer_recipe
 
@@ -77,7 +78,8 @@ class MailCommands:
             raise self._no_server()
         if not (sender := changes.get("mailFrom") or sender):
             sender = changes["mailFrom"] = _login_as_sender(smtp)
-        recipient = order.get("to") or self._recipient() or sender
+        recipient = order.get("to") and _parsed("to", ADDRESS, order["to"])
+        recipient = recipient or self._recipient() or sender
         await self._test(NotifyTarget(email=recipient, smtp=smtp, sender=sender), app)
         await self.config.change(app, {**changes, "mail": True} if app else changes)
         account = account_of(smtp, sender)
@@ -97,10 +99,8 @@ class MailCommands:
             if present is None:
                 raise self._no_server()
             smtp = {"host": present.host, "port": present.port, "tls": present.tls, **smtp}
-        try:
-            smtp = smtp and msgspec.to_builtins(APP_SMTP.parse(smtp))
-        except ValueError as error:
-            raise InvalidError([Fault("smtp", str(error))]) from None
+        smtp = smtp and msgspec.to_builtins(_parsed("smtp", APP_SMTP, smtp))
+        sender = sender and _parsed("sender", ADDRESS, sender)
         return {key: value for key, value in {"smtp": smtp, "mailFrom": sender}.items() if value}
 
     def _no_server(self) -> NoMailServerError:
@@ -123,6 +123,13 @@ class MailCommands:
             return result
         proposed = mail_variables((await self.deps.records.variables.table(name)).variables)
         return msgspec.structs.replace(result, proposed=proposed, is_mapped=False)
+
+
+def _parsed(key: str, kind: ValueType, value: object) -> Any:
+    try:
+        return kind.parse(value)
+    except ValueError as error:
+        raise InvalidError([Fault(key, str(error))]) from None
 
 
 def _check_may_send(name: str, app: App) -> None:
@@ -151,6 +158,4 @@ def _login_as_sender(smtp: SmtpServer) -> str:
     try:
         return str(ADDRESS.parse(smtp.user))
     except ValueError:
-        raise InvalidError(
-            [Fault("sender", "is missing", "an address, given with --from")]
-        ) from None
+        raise InvalidError([Fault("sender", "is missing", "an address (--from)")]) from None

@@ -13,7 +13,7 @@ from ood.common.background import deferred
 from ood.errors import Fault, InvalidError, MissingPackagesError, NotFoundError, OodError, Remedy
 from ood.interfaces import INotifier, IStore, NotificationResult
 from ood.model.document import Document
-from ood.model.monitoring.mail import SMTP
+from ood.model.monitoring.mail import ADDRESS, SMTP
 from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, target_status
 from ood.model.schema import changed_settings
 from ood.notify.senders import has_apprise
@@ -26,19 +26,24 @@ class UndeliveredError(OodError):
     http_status = 502
 
 
-class InvalidMailServerError(InvalidError):
-    """A new notification channel is invalid because of its mail server."""
+class InvalidMailAccountError(InvalidError):
+    """A new notification channel is invalid because of its mail server or its sender."""
+
+    def __init__(self, key: str, problem: str) -> None:
+        super().__init__([Fault("target" if key == "smtp" else key, problem)])
+        self.key = key
 
     def json_fields(self) -> dict[str, object]:
-        return {**super().json_fields(), "invalidKey": "smtp"}
+        return {**super().json_fields(), "invalidKey": self.key}
 
 
-def _check_mail_server(values: Mapping[str, Any]) -> None:
-    if "smtp" in values:
+def _check_mail_account(values: Mapping[str, Any]) -> None:
+    for key, kind in (("smtp", SMTP), ("sender", ADDRESS)):
         try:
-            SMTP.parse(values["smtp"])
+            if key in values:
+                kind.parse(values[key])
         except ValueError as error:
-            raise InvalidMailServerError([Fault("target", str(error))]) from None
+            raise InvalidMailAccountError(key, str(error)) from None
 
 
 class NotificationChannels:
@@ -57,7 +62,7 @@ class NotificationChannels:
     async def add(self, values: Mapping[str, Any]) -> TargetStatus:
         """Test a channel, then save it in place of one with the same address and apps."""
         document = self._store.document
-        _check_mail_server(values)
+        _check_mail_account(values)
         try:
             (target,) = changed_settings(document.settings, {"notify": [dict(values)]}).notify
         except InvalidError as error:  # without the setting's syntax, which the user hasn't used

@@ -48,15 +48,13 @@ def detect_start(files: Files) -> DetectedStart:
     try:
         missing = bool(project.package.get("dependencies"))
     except BrokenPackageError as error:
-        raise NotFoundError(
-            str(error), "correct it, or specify the file with --script FILE"
-        ) from None
+        raise NotFoundError(str(error), "correct it, or specify the file (--script FILE)") from None
     found = _from_start(project) or _from_main(project) or _from_names(project)
     if found is None:
         names = ", ".join(f"{name}.js" for name in USUAL_NAMES)
         raise NotFoundError(
             f"found nothing to run: no start script or main in {PACKAGE}, and no {names}",
-            "specify the file with --script FILE, or the directory with --cwd DIR",
+            "specify the file (--script FILE), or the directory (--cwd DIR)",
         )
     server, why = found
     return DetectedStart(server, why, missing and not project.has_directory("node_modules"))
@@ -82,7 +80,9 @@ def _from_start(project: Project) -> tuple[Server, str] | None:
     if script is None and project.has_directory(file):
         return through_npm
     if script is None:
-        hint = Remedy("without --cwd, ood installs and builds the app", "ood init APP DIRECTORY")
+        hint = Remedy(
+            "as a source (without --cwd), ood installs and builds the app", "ood init APP DIRECTORY"
+        )
         raise NotFoundError(f"{why} runs {file}, which does not exist", hint)
     return Server(script, args=args, node_args=options, env=env), why
 

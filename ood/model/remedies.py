@@ -10,7 +10,7 @@ from ood import actions
 from ood.actions import RemedyAction, Steps
 from ood.errors import LossyRemedy, Remedy
 
-REPEAT_INIT = "ood init NAME SOURCE"
+REPEAT_INIT = str(actions.init())
 """Stands for the command that has failed to create an app, which only the CLI knows."""
 INIT = "init"
 
@@ -41,8 +41,7 @@ def random_variable_command(app: str, name: str) -> str:
 
 def _config_remedy(text: str, app: str, settings: Mapping[str, str], then: str) -> Remedy:
     if then == INIT:
-        options = (word for key, value in settings.items() for word in ("-s", key, value))
-        return Remedy(text, f"{REPEAT_INIT} {join(options)}")
+        return Remedy(text, actions.init(settings))
     change = actions.configure(app, settings)
     return Remedy(text, actions.sequence(change, then and subcommand(then, app)))
 

@@ -265,6 +265,9 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar certificate: its HTTPS state; ``None`` if HTTPS is off.
     :ivar maintenance: set during maintenance.
     :ivar private: whether visitors need its private link.
+    :ivar access: who has access, such as "only /admin needs a password"; empty without visitors.
+    :ivar has_access_log: whether its requests are logged.
+    :ivar unicode_hosts: its international host names as people write them, by their ASCII form.
     :ivar recipe: its name in the catalog, if it was installed from there.
     :ivar advice: recommendations.
     :ivar parts: its components.
@@ -311,6 +314,9 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     upstreams: tuple[UpstreamStatus, ...] = ()
     maintenance: bool = False
     private: bool = False
+    access: str = ""
+    has_access_log: bool = True
+    unicode_hosts: dict[str, str] = {}
     recipe: str = ""
     job: JobStatus | None = None
     tasks: tuple[TaskStatus, ...] = ()

@@ -14,7 +14,6 @@ from ood.certs.report import ACCEPT_TERMS, NO_TERMS
 from ood.common.clock import wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
-from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
 from ood.model.monitoring.findings import Finding
@@ -84,7 +83,7 @@ def time_zone_troubles(
             job = key.partition(".")[2]
             command: Steps = actions.configure(name, {"timezone": "ZONE"})
             if job:  # its command may have a secret
-                command = add_task_command(
+                command = actions.add_task(
                     name, job, "COMMAND", app.cron_jobs[job].schedule, "ZONE"
                 )
             yield Trouble(

@@ -595,7 +595,7 @@ class Deployments(ControllerCase):
             self.controller.delete(self.NAME),
         ):
             error = self.failureResultOf(other, ConflictError).value
-            self.assertIn("Ctrl-C", error.hint)
+            self.assertIn("cancel it where it was started", error.hint)
         self.releases.held.pop().callback(None)
         self.successResultOf(first)
         self.releases.held = None

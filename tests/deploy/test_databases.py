@@ -170,7 +170,7 @@ class ProvidingTests(ReleasesCase):
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
         self.assertIn("ood found no environment variable from which the app reads", error.message)
-        self.assertIn("--env NAME='{postgres.url}'", error.hint)
+        self.assertIn("NAME='{postgres.url}' (--env)", error.hint)
 
     @run
     async def test_placeholder_for_a_database_that_does_not_exist_is_no_address(self) -> None:

@@ -43,7 +43,7 @@ class OpeningTests(SynchronousTestCase):
 
     def test_paths_that_stay_restricted_are_named(self):
         sentences = said(USERS, {"basicAuthPaths": "/admin,/admin/users,/metrics"})
-        self.assertEqual(["shop now needs a password only for /admin, /metrics."], sentences)
+        self.assertEqual(["shop is now open: only /admin, /metrics need a password."], sentences)
         sentences = said({"allow": OFFICE, "rules./a": f"allow={OFFICE}"}, {"allow": None})
         self.assertEqual(["shop is now open to all addresses, except for /a."], sentences)
 

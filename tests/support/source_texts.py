@@ -103,8 +103,8 @@ def action_commands(call: ast.Call) -> list[str]:
             pass
         case _:
             return []
-    if name == "configure" and not isinstance(given[1], dict):
-        given[1] = {WORD: WORD}
+    if name in {"configure", "init"} and given and not isinstance(given[-1], dict):
+        given[-1] = {WORD: WORD}
     options = {str(keyword.arg): value(keyword.value) for keyword in call.keywords}
     return [str(getattr(actions, name)(*given, **options))]
 

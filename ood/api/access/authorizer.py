@@ -71,9 +71,7 @@ class AppAuthorizer:
         if operation.needs_shell and who.shell is not True:
             raise ForbiddenError(
                 f"{who.name} may not run commands or reach files",
-                Remedy(
-                    "the administrator can allow that with --shell; see", "ood help shell-access"
-                ),
+                Remedy("the administrator can allow that (--shell); see", "ood help shell-access"),
             )
         if isinstance(who, SshCaller) and operation.method != "GET":
             self._check_restart(who, operation, app)

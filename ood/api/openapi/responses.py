@@ -197,7 +197,7 @@ def _error() -> Schema:
         "faults": array_of(fault, description="With code invalid: all errors."),
         "log": array_of(TEXT, description="With code worker: the app's last log lines."),
         "invalidKey": string_schema(
-            "`smtp` if a new notification channel has an invalid mail server."
+            "`smtp` or `sender` if that part of a new notification channel is invalid."
         ),
         "dataReplaced": string_schema("The app whose data a rollback replaced before it failed."),
         "packages": array_of(TEXT, description=packages),

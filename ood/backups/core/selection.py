@@ -128,8 +128,8 @@ def _newer(
             notes.append(
                 f"Server {other.label} has a newer backup of "
                 f"{', '.join(sorted({saved.app for saved in newer}))}, from "
-                f"{newer[0].time.astimezone(now.tzinfo):%Y-%m-%d %H:%M}. To restore that instead, "
-                f"repeat the command with --machine {quote(other.label)}"
+                f"{newer[0].time.astimezone(now.tzinfo):%Y-%m-%d %H:%M}. You can restore that "
+                f"instead (--machine {quote(other.label)})"
             )
     return tuple(notes)
 
@@ -150,7 +150,7 @@ def _not_found(
     earlier = [snapshot for snapshot in known if snapshot.time < period.begin]
     if earlier:
         return NotFoundError(
-            text, f"for the closest earlier backup: --at {quote(backup_name(earlier[0].time))}"
+            text, f"choose the closest earlier backup (--at {quote(backup_name(earlier[0].time))})"
         )
     if known:
         return NotFoundError(text, LIST_HINT)

@@ -128,8 +128,12 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
         session.output.say(f"{user} can no longer log in to {app}.")
     else:
         session.output.say(f"{user} can log in to {app} with this password.")
-    if secret is None and not values["basicAuth"] and not session.output.json:
+    if session.output.json:
+        return
+    if secret is None and not values["basicAuth"]:
         session.output.say(f"There are no users left: {app} no longer requires a password.")
+    elif access := (await session.client.ask(routes.get_app(app))).get("access"):
+        session.output.say(f"Access: {access}.")
 
 
 def _refuse_last_user(app: str, user: str, paths: Sequence[str]) -> NoReturn:

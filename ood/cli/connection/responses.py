@@ -43,6 +43,9 @@ if TYPE_CHECKING:
         upstreams: list[UpstreamStatus]
         maintenance: bool
         private: bool
+        access: NotRequired[str]
+        hasAccessLog: NotRequired[bool]
+        unicodeHosts: NotRequired[dict[str, str]]
         recipe: str
         job: JobStatus | None
         tasks: list[TaskStatus]

@@ -65,6 +65,8 @@ def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
         ("user", app["user"]),
         ("port", str(app["port"] or "")),
         ("addresses", "  ".join(app["urls"])),
+        *(("domain", f"{name} is {host}") for host, name in app.get("unicodeHosts", {}).items()),
+        ("access", app.get("access", "")),
         (
             "servers",
             "  ".join(f"{one['name']} {machine_summary(one)}" for one in app.get("machines", ())),

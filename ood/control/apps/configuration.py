@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from shlex import quote
 from typing import Any
@@ -68,6 +68,7 @@ from ood.model.schema.conditions import OVERWRITE, REPLACE, check_unchanged, spl
 from ood.model.schema.key import values_with_defaults
 from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
 from ood.model.schema.path_patterns import check_new_access_rules
+from ood.model.schema.redirect_hosts import check_new_redirects
 from ood.model.schema.rule_edits import with_whole_rules
 from ood.model.schema.settings import effective_settings
 from ood.model.settings.dns_options import DNS_KEYS
@@ -113,6 +114,7 @@ class ConfigCommands:
         def planned(document: Document) -> App:
             app = check_app(name, {"port": self.free_port(document), **values})
             check_new_access_rules(App(), values)
+            check_new_redirects(name, App(), app)
             return normalize_new_app(app)
 
         user = await choose_user(self._deps.data, name, planned(self._store.document))
@@ -260,6 +262,7 @@ class ConfigCommands:
                 *await forward_auth_findings(self._deps, name),
             )
             warnings += (f"{name}: {finding}" for finding in found)
+        warnings += _port_warnings(name, before, after)
         warnings += opened_access_warnings(before, after)
         return _with_warnings({**self.show(name), "changed": after != before}, warnings)
 
@@ -295,6 +298,7 @@ class ConfigCommands:
         if not before.serves_http:
             app, _ = self._with_former_rules(document, name, app, changes)
         check_new_access_rules(before, changes)
+        check_new_redirects(name, before, app)
         check_other_sites(document, name, app)
         if app.origins or before.origins:  # keys that are reset get the release's values
             app = self._access_rules.with_release_settings(document, name, app)
@@ -378,6 +382,18 @@ class ConfigCommands:
 
 def _completed(app: App, changes: Mapping[str, Any]) -> dict[str, Any]:
     return with_whole_rules(editable_rules(app), changes)
+
+
+def _port_warnings(name: str | None, before: Document, after: Document) -> Iterator[str]:
+    if name is None:
+        return
+    app = after.app(name)
+    if app.serves_http and app.env_port not in (before.app(name).env_port, app.port):
+        yield (
+            f"PORT opens no port for visitors: they still reach {name} at its domains. It only "
+            f"tells ood which of the app's servers gets them. Its own port is the setting port, "
+            f"now {app.port}."
+        )
 
 
 def _with_warnings(result: dict[str, Any], warnings: list[str]) -> dict[str, Any]:

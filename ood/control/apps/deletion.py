@@ -17,6 +17,8 @@ from ood.errors import ConflictError, LossyRemedy, OodError, Remedy
 from ood.model.apps.types import PROXY
 from ood.recipes.exposure import check_stays_protected
 
+KEEP_DATA = "keep its data (leave out --purge)"
+
 
 class AppDeleter:
     """Implements ``ood delete``: removes an app, its components and optionally their data."""
@@ -53,9 +55,13 @@ class AppDeleter:
         :raises ConflictError: another app needs the data of this app or its components.
         """
         names = (name, *self._store.document.components(name))
+        await self.check_unshared(names)
+        self._check_components_have_moved(name)
+
+    async def check_unshared(self, names: Sequence[str]) -> None:
+        """Raise :class:`ConflictError` if another app uses the data of these, even deleted ones."""
         await self._check_databases_unshared(names)
         await self._check_directories_unshared(names)
-        self._check_components_have_moved(name)
 
     def _check_components_have_moved(self, name: str) -> None:
         """Refuse to purge a moved app while one of its components is still on this server."""
@@ -87,7 +93,7 @@ class AppDeleter:
                 raise ConflictError(
                     f"the files of {name} include {directory}, the directory of {other}",
                     (
-                        "leave out --purge",
+                        KEEP_DATA,
                         Remedy(
                             "or move that directory elsewhere, then",
                             actions.configure(other, {"cwd": "DIRECTORY"}),
@@ -97,13 +103,13 @@ class AppDeleter:
             for point in snapshots.mounts(name):
                 raise ConflictError(
                     f"the files of {name} include {point}, where a disk or directory is mounted",
-                    "unmount it first, or leave out --purge",
+                    f"unmount it first, or {KEEP_DATA}",
                 )
             for other, path in (await snapshots.users(name)).items():
                 if other not in names:
                     raise ConflictError(
                         f"the files of {name} include {path}, which {other} uses",
-                        f"move that path elsewhere, delete {other} first, or leave out --purge",
+                        f"move that path elsewhere, delete {other} first, or {KEEP_DATA}",
                     )
 
     async def _check_databases_unshared(self, names: Sequence[str]) -> None:
@@ -114,7 +120,7 @@ class AppDeleter:
                 if others and not login.external:
                     raise ConflictError(
                         f"the database of {name} is also used by {', '.join(others)}",
-                        "leave out --purge to keep it",
+                        KEEP_DATA,
                     )
 
     async def delete_single(self, name: str, *, purge: bool) -> None:
@@ -147,10 +153,15 @@ class AppDeleter:
         async with self._locks.locked(name):
             if name in self._store.document.apps:
                 raise ConflictError(f"{name} has been added again")
-            await self._check_databases_unshared([name])
-            await self._check_directories_unshared([name])
-            former = self._deps.snapshots.former_settings(name)
-            await self._purge(name, former.user if former else None)
+            await self.check_unshared([name])
+            await self.purge_kept(name)
+
+    async def purge_kept(self, name: str) -> None:
+        """Remove a deleted app's data, which no other app uses. The caller holds its lock."""
+        former = self._deps.snapshots.former_settings(name)
+        await self._purge(name, former.user if former else None)
+        if former is not None:
+            await self._machines.record_deletion(name, former, purge=True)
 
     async def _purge(self, name: str, user: str | None) -> None:
         await self.purge_here(name, user)

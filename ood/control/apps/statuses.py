@@ -19,6 +19,7 @@ from ood.control.records.interrupted_rotation import interrupted_rotation_findin
 from ood.control.records.versions import schedule_findings
 from ood.errors import Remedy
 from ood.model.access.auth_servers import auth_server_findings
+from ood.model.access.summary import describe_access
 from ood.model.app_mail import mail_steps, with_mail
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
@@ -30,10 +31,12 @@ from ood.model.remarks import NOT_READY
 from ood.model.schema import changed_settings
 from ood.model.security.findings import SecurityFinding
 from ood.model.status import AppCertificate, AppStatus
+from ood.model.values.hostnames import unicode_names
 from ood.notify.core.secrets import mask_excerpt
 from ood.recipes.revisions import new_recipe_advice
 from ood.recipes.shipped import catalog_name
 from ood.system.command import depends_on
+from ood.traffic.traffic import access_format
 
 UNSAVED = (
     "the disk is full, so the stopped state can't be saved; the app will start again when ood "
@@ -50,6 +53,7 @@ class AppStatuses:
         self._store = deps.store
         self._machines = machines
         self._readiness = readiness
+        self._described: tuple[Document, dict[str, str]] = (self._store.document, {})
 
     def all(self) -> Iterator[AppStatus]:
         """Yield the state of all apps, each read when it is needed."""
@@ -78,6 +82,9 @@ class AppStatuses:
             standby=self._machines.standby(name),
             maintenance=app.maintenance is not None,
             private=app.private,
+            access=self._access(name),
+            has_access_log=access_format(name, self._store.document) != "off",
+            unicode_hosts=unicode_names(app.hosts(name)),
             recipe=catalog_name(app),
             cache=self._deps.proxy.caches.status(name) if app.cache else None,
             urls=(*self._secure_urls(app, certificate), *status.urls),
@@ -115,6 +122,16 @@ class AppStatuses:
             *new_recipe_advice(name, app),
             *nextjs_cache_advice(name, placed),
         )
+
+    def _access(self, name: str) -> str:
+        """Describe an app's access once for each document: statuses are read every second."""
+        document = self._store.document
+        if self._described[0] is not document:
+            self._described = (document, {})
+        known = self._described[1]
+        if name not in known:
+            known[name] = describe_access(document.app(name), document.protectors(name))
+        return known[name]
 
     def _security_findings(self, name: str) -> Iterator[SecurityFinding]:
         security = self._deps.security

@@ -12,6 +12,7 @@ from shlex import quote
 
 from msgspec.structs import replace
 
+from ood import actions
 from ood.common.atomic import replace_file
 from ood.common.background import wait_shielded
 from ood.control.apps.configuration import ConfigCommands
@@ -244,7 +245,7 @@ class Cloner:
             reason = f"the app {name} exists, and is not a clone of {original}"
             raise ConflictError(reason, "choose another name")
         if not exists:
-            command = f"ood clone {quote(original)} {quote(name)} --refresh"
+            command = actions.refresh_clone(original, name)
             refresh = LossyRemedy("to replace its data with a new copy", command)
             raise ConflictError(f"the clone {name} already exists", refresh)
         for login in (login for login in self.databases.of(name) if login.external):

@@ -22,15 +22,18 @@ from ood.control.deploying.progress import DeploymentProgress
 from ood.control.settings.checks import check_unreferenced
 from ood.errors import (
     ConflictError,
+    DeletedAppError,
     LossyRemedy,
     OodError,
     Remedy,
     SourcesChangedError,
     WorkerError,
 )
+from ood.events.consent import require_consent
 from ood.model.deployment.adoption import checkout_refusal
 from ood.model.deployment.clones import CloneOrder, check_isolated
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder
+from ood.model.deployment.side_effects import Loss
 from ood.model.deployment.tunnels import tunnel_notes
 from ood.model.document import App
 from ood.model.http.passwords import SALT_BYTES, make_hash
@@ -83,7 +86,7 @@ class CloneLifecycle:
         reserved: list[str] = []
         try:
             async with self._deployments.locks.locked(*names.values()):
-                await self._check_new(names, order)
+                await self._make_room(names, order)
                 for name in names.values():
                     self._active[name] = self._free_port()
                     reserved.append(name)
@@ -181,19 +184,26 @@ class CloneLifecycle:
                 Remedy("to see where it is", "ood database list"),
             )
 
-    async def _check_new(self, names: Mapping[str, str], order: CloneOrder) -> None:
+    async def _make_room(self, names: Mapping[str, str], order: CloneOrder) -> None:
+        """Check that the names are free; with consent, remove what deleted clones have left."""
+        cloner, former = self._cloner, []
         for original, name in names.items():
             if name in self._unfinished:
                 raise ConflictError(f"{name} is being created or removed", "try again afterwards")
-            self._cloner.check_target(original, name, exists=False)
-            await self._cloner.machines.prepare_restore(name)
-            if self._cloner.archives.has_traces(name) or self._cloner.machines.of_deleted_app(name):
-                raise ConflictError(
-                    f"the data of a deleted app named {name} still exists",
-                    "choose another name",
-                ).with_details("ood delete keeps an app's data unless you add --purge")
+            cloner.check_target(original, name, exists=False)
+            await cloner.machines.prepare_restore(name)
+            if cloner.archives.has_traces(name) or cloner.machines.of_deleted_app(name):
+                app = cloner.deps.snapshots.former_settings(name)
+                if app is None or not app.clone_of:
+                    raise DeletedAppError(name)
+                former.append(name)
         if not order.unisolated:
-            check_isolated(self._cloner.deps.security.sandboxer.isolation_fault())
+            check_isolated(cloner.deps.security.sandboxer.isolation_fault())
+        await self._deletion.check_unshared(former)
+        text = "the data that was kept of the deleted clone of this name is removed for good"
+        require_consent([Loss(name, "data", text) for name in former])
+        for name in former:
+            await self._deletion.purge_kept(name)
 
     def _free_port(self) -> int:
         document = self._store.document

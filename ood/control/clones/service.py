@@ -137,8 +137,8 @@ class CloneService(TaskService):
         except WorkerError as error:
             error.details = ("the clone was removed",)
             error.set_remedies(
-                "if it needs other environment variables or outgoing connections, add --no-start, "
-                "and change its settings before you start it",
+                "if it needs another database, other environment variables or outgoing "
+                "connections, clone it without starting it (--no-start), and change its settings",
                 Remedy("see", "ood help staging"),
             )
             raise

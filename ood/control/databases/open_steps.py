@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
-from shlex import quote
 
 from ood import actions
 from ood.control.databases.checks import empty_database_step, has_tables, row_counts
@@ -82,7 +81,7 @@ class OpenSteps:
         dismissal = Remedy("to dismiss this", actions.dismiss_step(name, finding.id))
         remedies = remedies_of(finding.remedies)
         if finding.kind == TASK_WITH_SECRET:
-            remedies = (Remedy("to see the command", f"ood plan {quote(name)} --current"),)
+            remedies = (Remedy("to see the command", actions.show("plan", name)),)
         return Finding(
             kind=finding.kind,
             subject=prefix + finding.subject,

@@ -84,7 +84,8 @@ class CheckoutSource:
         url, branch = (remote_url(upstream.url), upstream.branch) if upstream else ("", "")
         if order.prebuilt or order.script:
             raise ConflictError(
-                f"{name} is built from its checkout {top}, so it takes no --prebuilt or --script",
+                f"{name} is built from its checkout {top}, so it takes no finished build "
+                "(--prebuilt) or other script (--script)",
                 Remedy("change its files or settings yourself, then", actions.restart(name)),
             )
         if remote_url(order.source or url) in {url, app.cwd} and order.ref in {None, branch}:

@@ -140,7 +140,7 @@ class Import:
         ):
             raise damaged("the app's directories are missing")
         if is_release and "cwd" in self.given:
-            raise ConflictError("--cwd is only for an app that ran in its own directory")
+            raise ConflictError("only an app that ran in its own directory takes one (--cwd)")
         code = release_directory(apps, self.name, str(release))
         if not is_release:
             parent = Path("/srv") if self._is_root else Path.home()

@@ -65,7 +65,7 @@ class LogSearch:
             if isinstance(error, ProgramCrashError) and error.ended.signal == signal.SIGALRM:
                 raise SearchError(
                     f"the search took more than {wanted.seconds} s",
-                    "search a shorter period with --since",
+                    "search a shorter period (--since)",
                 ) from None
             if error.code == INVALID_PATTERN:
                 raise InvalidError([Fault("query", error.message)]) from None

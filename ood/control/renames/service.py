@@ -31,7 +31,14 @@ from ood.control.renames.files import FileRenamer
 from ood.control.renames.journal import RenameJournal, UnfinishedRename
 from ood.control.renames.notes import notes_after_rename
 from ood.databases.service import Databases
-from ood.errors import ConflictError, OodError, Remedy, UnavailableError, WorkerError
+from ood.errors import (
+    ConflictError,
+    DeletedAppError,
+    OodError,
+    Remedy,
+    UnavailableError,
+    WorkerError,
+)
 from ood.events.action_log import ActionLog
 from ood.interfaces import IApps, ILogs, IStore
 from ood.interfaces.renames import IRenames
@@ -127,7 +134,7 @@ class RenameService(TaskService):
             reason = (
                 f"{old} can't redirect to {new}: both names must be domains that the app serves"
             )
-            raise ConflictError(reason, "leave out --redirect")
+            raise ConflictError(reason, "rename it without a redirect (leave out --redirect)")
         if self.journal.unfinished or not self.backups.is_available or self.is_cloning():
             reason = f"{old} can't be renamed during a backup, restore, clone or other rename"
             raise ConflictError(reason, "try again when that is done")
@@ -141,10 +148,7 @@ class RenameService(TaskService):
         document = self.store.document
         check_stays_protected(document, self._renamed(document, rename, redirect))
         if self.files.has_data(new) or self.databases.of(new):
-            raise ConflictError(
-                f"the data of a deleted app named {new} still exists",
-                "choose another name",
-            ).with_details("ood delete keeps an app's data unless you add --purge")
+            raise DeletedAppError(new)
 
     def _renamed(self, document: Document, rename: Rename, redirect: bool) -> Document:
         if rename.new in document.apps:

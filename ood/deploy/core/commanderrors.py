@@ -14,7 +14,7 @@ from ood import actions
 from ood.errors import Hint, ReleaseError, Remedy, mask_credentials, remedies_of
 from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
 from ood.model.deployment.source_errors import CHECK_SOURCE
-from ood.model.remedies import INIT, REPEAT_INIT, setting_remedy, with_retry
+from ood.model.remedies import INIT, setting_remedy, with_retry
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
 from ood.text.truncation import truncate
@@ -372,7 +372,7 @@ class CommandErrors:
             known = _placeholders(text)
             key, value = known.get(key, key), known.get(value, value)
             hint = setting_remedy(lead, app, key, value, "deploy" if app else INIT)
-        retry = actions.deploy(app) if app else REPEAT_INIT
+        retry = actions.deploy(app) if app else actions.init()
         return Explanation(
             cause, with_retry(remedies_of(hint), "APP", retry, ("deploy",)), kind, detail
         )

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from shlex import quote
 
 from msgspec.structs import replace
 
+from ood import actions
 from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError, Remedy
@@ -47,7 +47,7 @@ def suggest_database(situation: Situation, missing: Sequence[str]) -> Iterator[N
     except ReleaseError as error:
         signs = (FailureKind.UNSET_VARIABLE, FailureKind.NO_CONNECTION)
         if missing and situation.is_first and failure_kind(error) in signs:
-            command = f"{REPEAT_INIT} --database {quote(','.join(missing))}"
+            command = actions.init(database=",".join(missing))
             error.set_remedies(Remedy("to create the app's database", command), *error.remedies)
         raise
 

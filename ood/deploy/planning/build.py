@@ -92,7 +92,7 @@ def check_buildable(situation: Situation) -> None:
         and BUILD_COMMAND not in situation.commands
     ):
         remedies = (
-            "deploy without --build",
+            "deploy without the build script (leave out --build)",
             how_to_set(situation, "to set a build command", BUILD_COMMAND, "COMMAND"),
         )
         raise ReleaseError("package.json has no build script", remedies)

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from itertools import chain, count
 
+from ood import actions
 from ood.deploy.planning.build import config_command
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
@@ -17,7 +18,6 @@ from ood.detect.schema.facts import RELEASE_COMMAND
 from ood.model.apps.tasks import (
     NAME_LENGTH_MAX,
     TASKS_MAX,
-    add_task_command,
     component_to_task_command,
     derive_task_name,
 )
@@ -66,7 +66,7 @@ def _tasks(situation: Situation) -> Iterator[PlanFinding]:
         yield plan_step(
             TASK_WITH_SECRET if secrets_in(RELEASE_COMMAND, declared, Form.KEY) else "missing_task",
             f"The {TASK_NOUNS[kind]} {name} doesn't run until you add it.",
-            add_task_command(
+            actions.add_task(
                 situation.name, name, process.command, process.schedule, process.timezone
             ),
             subject=name,

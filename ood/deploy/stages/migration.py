@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec import structs
 
+from ood import actions
 from ood.common.locks import check_locks_held
 from ood.deploy.core import drizzle
 from ood.deploy.core.commanderrors import ErrorLineFinder, FailureKind, failure_kind
@@ -486,7 +487,7 @@ class MigrationStage:
             message = f"{step.name} did not apply the schema, because it may lose data"
             return ReleaseError(message, self._push_remedies(step, error.log), error.log)
         if missing:
-            hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
+            hint = Remedy("to create the app's database", actions.init(database=",".join(missing)))
             if situation.is_first:
                 return ReleaseError(error.message, hint, error.log)
             message = f"{error.message}; it needs {TITLES.get(missing[0], missing[0])}"

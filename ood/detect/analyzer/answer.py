@@ -44,5 +44,5 @@ def as_release_errors() -> Iterator[None]:
     except ProgramCrashError as error:
         raise AnalysisError(error.message, "", error.lines) from None
     except HelperProgramError as error:
-        hint = "fix the source code, or deploy another version with --ref TAG"
+        hint = "fix the source code, or deploy another version (--ref TAG)"
         raise ReleaseError(error.message, hint) from None

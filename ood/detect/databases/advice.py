@@ -207,7 +207,7 @@ def diagnose_unread_login(
         f"{TITLES.get(engine, engine)} credentials",
         Remedy(text, set_command(app, "NAME", url))
         if app
-        else Remedy(f"{text}: --env NAME={quote(url)}"),
+        else Remedy(f"{text}: NAME={quote(url)} (--env)"),
         Remedy("for separate variables, see", "ood help databases"),
         code="no_database_variable",
         subject=engine,

@@ -5,7 +5,7 @@ It compares who has access, not the settings, so it needs no list of possible mi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache
 
 from ood.model.access.effective import (
@@ -17,12 +17,11 @@ from ood.model.access.effective import (
     networks_of,
 )
 from ood.model.access.route_changes import bypassed_rules
+from ood.model.access.summary import describe_access, named
 from ood.model.document import App, Document
 from ood.model.http.local_proxies import LOCAL_NETWORKS
 from ood.model.values.networks import EVERYBODY
 
-NAMED_MAX = 5
-"""Users or networks that one sentence names."""
 NO_PASSWORD = "without a password"  # noqa: S105 - a message
 
 
@@ -65,14 +64,13 @@ def opened_path_warnings(name: str, before: App, after: App) -> Iterator[str]:
     old = {path: access_at(before, path) for path in paths}
     new = {path: access_at(after, path) for path in paths}
     gains = cache(_gains)
-    state = "is private, and its link now gives access" if after.private else "is now open"
     for index, path in enumerate(paths):
         above = next((outer for outer in reversed(paths[:index]) if is_within(path, outer)), None)
         opened = gains(old[path], new[path])
         if opened and (above is None or opened != gains(old[above], new[above])):
             below = (inner for inner in paths[index + 1 :] if is_within(inner, path))
             still = [inner for inner in below if {*opened} <= {*gains(new[inner], new[path])}]
-            yield f"{name}{path} {_describe(state, opened, _outermost(still))}."
+            yield f"{name}{path} {_describe(after, opened, _outermost(still))}."
         elif above is not None and not opened and gains(new[above], old[above]):
             known = gains(old[above], old[path])
             left = [gain for gain in gains(new[above], new[path]) if gain not in known]
@@ -80,12 +78,13 @@ def opened_path_warnings(name: str, before: App, after: App) -> Iterator[str]:
                 yield f"{name}{path} stays open {' and '.join(left)}, because of its own rule."
 
 
-def _describe(state: str, opened: Sequence[str], exceptions: Sequence[str]) -> str:
+def _describe(app: App, opened: Sequence[str], exceptions: Sequence[str]) -> str:
     """Say whom a path now admits, and at which paths below it that isn't so."""
+    state = "is private, and its link now gives access" if app.private else "is now open"
     if exceptions and [*opened] == [NO_PASSWORD]:
-        return f"now needs a password only for {_named(exceptions)}"
+        return f"{state}: {describe_access(app)}"
     text = f"{state} {' and '.join(opened)}"
-    return f"{text}, except for {_named(exceptions)}" if exceptions else text
+    return f"{text}, except for {named(exceptions)}" if exceptions else text
 
 
 def _outermost(paths: Sequence[str]) -> list[str]:
@@ -117,7 +116,7 @@ def _gains(strict: PathAccess, loose: PathAccess) -> tuple[str, ...]:
     if strict.users and not loose.users:
         found.append(NO_PASSWORD)
     elif strict.users and loose.users - strict.users:
-        found.append(f"to the user {_named(sorted(loose.users - strict.users))}")
+        found.append(f"to the user {named(sorted(loose.users - strict.users))}")
     if strict.auth_server and not loose.auth_server:
         found.append("without forward authentication")
     if addresses := _further_addresses(strict, loose):
@@ -138,10 +137,4 @@ def _further_addresses(strict: PathAccess, loose: PathAccess) -> str:
     further = [str(net) for net in networks if new.allows(net) and not old.allows(net)]
     if {*EVERYBODY} <= {*further}:
         return "all addresses that aren't denied" if loose.deny else "all addresses"
-    return _named(further)
-
-
-def _named(names: Iterable[str]) -> str:
-    listed = list(names)
-    more = len(listed) - NAMED_MAX
-    return ", ".join(listed[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
+    return named(further)

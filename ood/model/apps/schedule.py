@@ -31,7 +31,7 @@ _TIME_OF_DAY = re.compile(
     r"(?:at )?([0-9]{1,2}):([0-9]{2})"
 )
 _MISTAKES = (
-    (r"^(?:CRON_)?TZ ?=", "give the time zone with --timezone, or in the setting timezone"),
+    (r"^(?:CRON_)?TZ ?=", "give the time zone separately (--timezone), or in the setting timezone"),
     (r"^@reboot", "to run a command whenever the app runs, add a background worker"),
     (r"^[\d* ,/-]*\w*(?:[,/-] | [,/-])", "remove the space in a list, range or step"),
     (r"^\S+(?: \S+){0,3}$|^\S+(?: \S+){6}", "it needs five fields, or six with seconds first"),

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import PurePosixPath
-from shlex import join, quote, split
+from shlex import join, quote
 from typing import Any
 
 import msgspec
 
+from ood import actions
 from ood.model.apps.program import SCHEDULE, TIMEZONE
 from ood.model.apps.types import WORKER
 from ood.model.values.kinds import STRING, ValueType, as_object, as_text, checked_text, show_value
@@ -50,23 +50,6 @@ def derive_task_name(text: str) -> str:
     return re.sub(r"[^a-z0-9_]+", "-", word)[:NAME_LENGTH_MAX].strip("-_") or "job"
 
 
-def add_task_command(
-    app: str, name: str, command: str, schedule: str = "", timezone: str = ""
-) -> str:
-    """Return the command line that adds a cron job or, without a schedule, a background worker."""
-    zone = ("--timezone", timezone) if timezone else ()
-    words = (
-        ("cron", "add", app, schedule, "--name", name, *zone)
-        if schedule
-        else ("worker", "add", app, name)
-    )
-    arguments = quote(command)
-    with suppress(ValueError):  # it has an unmatched quote
-        if join(split(command)) == command:
-            arguments = command
-    return f"ood {join(words)} -- {arguments}"
-
-
 def component_to_task_command(name: str, component: Mapping[str, Any]) -> str:
     """Return the command line that turns a component into its parent's cron job or worker.
 
@@ -80,7 +63,7 @@ def component_to_task_command(name: str, component: Mapping[str, Any]) -> str:
     is_plain = script.endswith((".js", ".mjs", ".cjs")) and not component.get("args")
     command = join(("node", script)) if is_plain else "COMMAND"
     zone = component.get("timezone") or ""
-    adding = add_task_command(
+    adding = actions.add_task(
         component["partOf"], derive_task_name(name.replace(".", "-")), command, schedule, zone
     )
     return f"{adding} && ood delete {quote(name)}"

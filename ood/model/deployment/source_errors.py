@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from shlex import quote
-
+from ood import actions
 from ood.errors import ReleaseError, Remedy
-from ood.model.remedies import REPEAT_INIT
 
 CHECK_SOURCE = Remedy("check the path or URL")
 
@@ -17,6 +15,6 @@ class UnknownRefError(ReleaseError):
     """
 
     def __init__(self, message: str, nearest: str, source: str = "") -> None:
-        command = f"{REPEAT_INIT} --ref {quote(nearest)}"
+        command = actions.init(ref=nearest)
         super().__init__(message, Remedy(f"to use {nearest} instead", command))
         self.nearest, self.source = nearest, source

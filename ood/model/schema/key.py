@@ -32,8 +32,8 @@ def key_suggestion(key: str, keys: Collection[str]) -> str:
     head = key.partition(".")[0]
     if head not in keys and (head in APP_KEYS) != (head in SETTINGS_KEYS):
         if head in APP_KEYS:
-            return "it is a setting of an app, so add --app APP"
-        return "it is a setting of the server, so omit --app"
+            return "it is a setting of an app (add --app APP)"
+        return "it is a setting of the server (omit --app)"
     word = key.lower().replace("-", "").replace("_", "")
     longer = [name for name in keys if word in name.lower()]
     near = [name for name in longer if word == name.lower()] or longer

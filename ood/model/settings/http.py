@@ -452,8 +452,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             basic=BasicRow(
                 Group.VISITORS,
                 "Password for visitors",
-                "Visitors must log in as one of these users. If basicAuthPaths is set, only "
-                "those paths need the password.",
+                "The users who can log in where a password is needed.",
             ),
         ),
     ] = {}
@@ -471,6 +470,11 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             restriction=Restriction.PATHS,
             may_loosen=True,
             group=Group.ACCESS,
+            basic=BasicRow(
+                Group.VISITORS,
+                "Paths that need the password",
+                "Such as /admin, which covers everything below it. Leave empty for the whole app.",
+            ),
         ),
     ] = ()
     allow: Annotated[

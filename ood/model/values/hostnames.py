@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container
+from collections.abc import Container, Iterable
+from contextlib import suppress
 from unicodedata import normalize
 from urllib.parse import quote, urlsplit
 
@@ -84,6 +85,21 @@ def _to_ascii(name: str) -> str:
         return idna.encode(name, uts46=True).decode("ascii")
     except idna.IDNAError:  # emoji, which only the older standard supports
         return name.encode("idna").decode("ascii")
+
+
+def unicode_names(hosts: Iterable[str]) -> dict[str, str]:
+    """Map the international names among ``hosts`` to the form in which people write them."""
+    found = {}
+    for host in (host for host in hosts if "xn--" in host):
+        with suppress(ValueError):  # it only looks like one
+            labels = [
+                label[4:].encode().decode("punycode") if label.startswith("xn--") else label
+                for label in host.split(".")
+            ]
+            name = ".".join(labels)
+            if name != host and parse_host(name.removeprefix("*.")) == host.removeprefix("*."):
+                found[host] = name
+    return found
 
 
 def wildcard_of(name: str) -> str:

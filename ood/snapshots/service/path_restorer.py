@@ -216,7 +216,7 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _PathLocation:
     if any(shortcut.startswith(f"{real}/") for shortcut in shortcuts):
         raise ConflictError(
             f"{real} has symlinks in place of files that are in the release",
-            f"use the path in the app's directory: --path {quote(os.path.relpath(real, data))}",
+            f"use the path in the app's directory (--path): {quote(os.path.relpath(real, data))}",
         )
     named += (os.path.join(home, real.removeprefix(f"{data}/")) for home in homes)
     same = (os.path.normpath(other) for other in named if os.path.realpath(other) == real)
@@ -249,7 +249,7 @@ def _find(name: str, path: str, saved: SavedAppDirectory, place: _PathLocation) 
     raise NotFoundError(
         f"this backup of {name} has no {path}"
         + (", because of backupExclude" if is_excluded else ""),
-        Remedy("choose an earlier backup with --at; to list them", actions.show_server("backups")),
+        Remedy("choose an earlier backup (--at); to list them", actions.show_server("backups")),
     )
 
 
@@ -268,7 +268,7 @@ def _linked_data_gaps(
             target = Path(place.trees[tree], inner, below.parent, link.readlink())
             if is_within(os.path.normpath(target), other):
                 links.append(os.path.join(path, below))
-    text = f"the data behind the symlinks {format_paths(links)}; restore each with its own --path"
+    text = f"the data behind the symlinks {format_paths(links)}; restore each by itself (--path)"
     return (DataGap(app=name, text=text),) if links else ()
 
 

@@ -6,7 +6,8 @@ import { h } from "./dom.js";
 import { tryAction } from "./failures.js";
 import { redraw } from "./live.js";
 import { findingView } from "./remedies.js";
-import { field, textInput, toast } from "./ui.js";
+import { forRole } from "./role-text.js";
+import { toast } from "./ui.js";
 
 /** The action in progress for each app, as a label such as "Restarting". */
 export const work = new Map();
@@ -56,7 +57,7 @@ export async function unlessUnsafe(verb, attempt, code = "unsafe") {
   } catch (problem) {
     if (problem.code !== code) throw problem;
     await new Promise((resolve, reject) => {
-      dialog({ title: `${verb} anyway?`, body: h("p", problem.message), ok: `${verb} anyway`, tone: "danger", submit: async () => resolve() })
+      dialog({ title: `${verb} anyway?`, body: h("p", forRole(problem.message)), ok: `${verb} anyway`, tone: "danger", submit: async () => resolve() })
         .addEventListener("close", () => reject(new DOMException("declined", "AbortError")));
     });
   }
@@ -88,23 +89,5 @@ export function confirmStop(name) {
     body: h("p", "Workers finish the requests in progress. Visitors see an error page until you start it again."),
     ok: "Stop", tone: "danger",
     submit: async () => void stop(name),
-  });
-}
-
-export function remove(name) {
-  const confirmation = field("name", `Type ${name} to confirm`, textInput());
-  const purge = field("purge", "Also remove its releases, data and logs", h("input", { type: "checkbox" }),
-    "This includes its databases. ood takes no snapshot, so it can't be undone.");
-  const erase = field("erase", "Also erase its backups", h("input", { type: "checkbox" }), "This can't be undone.");
-  dialog({
-    title: `Delete ${name}?`, ok: "Delete", tone: "danger", fields: [confirmation, purge, erase],
-    body: h("p", "This stops the app and removes its settings. The files in its directory are kept. So are its releases, data, databases and logs, unless you remove them too: add it again under this name to get them back, with its access rules."),
-    allowed: () => confirmation.control.value === name,
-    submit: async () => {
-      if (erase.control.checked) return (await import("./erasure.js")).erase(name, purge.control.checked);
-      await request("DELETE", `${appPath(name)}${purge.control.checked ? "?purge=true" : ""}`);
-      toast(`${name} deleted`);
-      location.hash = "#/";
-    },
   });
 }

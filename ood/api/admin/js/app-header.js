@@ -3,6 +3,7 @@
 import * as actions from './actions.js';
 import { lazy, rights } from './api.js';
 import { dismissSigns, maintain } from './app-dialogs.js';
+import { deleteDialog } from './delete-dialog.js';
 import { h, rendered, show, text } from './dom.js';
 import { tryAction } from './failures.js';
 import { appLink } from './format.js';
@@ -61,7 +62,7 @@ function actionsOn(app) {
     },
     { label: 'Rename', when: isAdmin, run: () => rename(name) },
     { label: 'Stop', when: isAdmin && running, danger: true, run: () => actions.confirmStop(name) },
-    { label: 'Delete', when: isAdmin, danger: true, run: () => actions.remove(name) },
+    { label: 'Delete', when: isAdmin, danger: true, run: () => deleteDialog(app) },
   ].filter(({ when }) => when);
 }
 

@@ -88,6 +88,7 @@ function statusFigures(app, backup) {
     Errors: app.errorsPerSecond > 0 && [`${number(app.errorsPerSecond)} requests/s`, 'warn'],
     'Last run': job?.lastRun && [lastRun(job.lastRun)],
     'Next run': job?.nextRun && [dateTime(job.nextRun)],
+    Access: app.access && [app.access],
     HTTPS:
       certificate?.state === 'valid'
         ? [`valid until ${day(certificate.notAfter)}`]

@@ -7,7 +7,8 @@ import { h, show, text } from "./dom.js";
 import { showLoadError, tryAction } from "./failures.js";
 import { bytes, dateTime } from "./format.js";
 import { reloadOn } from "./live.js";
-import { forRole } from "./role-text.js";
+import { remedyView } from "./remedies.js";
+import { forPage, forRole } from "./role-text.js";
 import { serverLoss } from "./storage.js";
 import { badge, button, customCell, empty, field, grid, heading, textInput, toast } from "./ui.js";
 
@@ -36,7 +37,7 @@ const facts = (status) => [
   ...(status.excluded ?? []).map((name) => [`Losing this server costs ${name}`, serverLoss(name, {}) || "all data (backups is false)"]),
 ].filter(([, value]) => value);
 
-const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${what}${hint ? ` (${forRole(hint)})` : ""}`;
+const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${forRole(what)}${forPage(hint ?? "") && ` (${forPage(hint)})`}`;
 const gapText = (gap) => `Not in the backup: ${described(gap)}`;
 
 const restoredLines = ({ times, otherParts, gaps, unrestored, results }, only) => [
@@ -44,8 +45,11 @@ const restoredLines = ({ times, otherParts, gaps, unrestored, results }, only) =
   ...Object.entries(otherParts).map(([name, parts]) => `The components of ${name} keep their current data: ${parts.join(", ")}.`),
   ...gaps.map(gapText),
   ...unrestored.map((gap) => `Not restored: ${described(gap)}`),
-  ...Object.values(results).flatMap(({ notes, undo }) => [...notes, ...(undo ? [`To undo that: ${undo}`] : [])]),
+  ...Object.values(results).flatMap(({ notes }) => notes.map(forRole)),
 ];
+
+const undoViews = ({ results }) => Object.entries(results).filter(([, { undo }]) => undo).map(([app, { undo, copy }]) =>
+  remedyView({ text: "To undo that", command: undo, actions: [{ kind: "restore_snapshot", app, target: copy }] }));
 
 export async function backupsView(root) {
   const state = badge("stopped");
@@ -85,7 +89,7 @@ export async function backupsView(root) {
       ...Object.entries(result.failed).map(([name, why]) => `${name} could not be restored: ${why}`),
       ...Object.entries(result.down).map(([name, why]) => `${name} is restored, but ${why}`),
     ];
-    outcome.replaceChildren(...problems.map((line) => h("p.error", line)), ...restoredLines(result, only).map((line) => h("p", line)));
+    outcome.replaceChildren(...problems.map((line) => h("p.error", forRole(line))), ...restoredLines(result, only).map((line) => h("p", line)), ...undoViews(result));
     show(outcome, true).scrollIntoView({ block: "nearest" });
     if (problems.length) toast(problems[0], "bad");
     else if (result.gaps.length || result.unrestored.length) toast(`${result.sites.join(", ")} restored, but not completely`, "bad");

@@ -5,7 +5,8 @@ import { Problem, appPath, streamJson } from "./api.js";
 import { applyMessages, elapsed, jobBody, newJob } from "./builds.js";
 import { h, show, text } from "./dom.js";
 import { duration } from "./format.js";
-import { redraw } from "./live.js";
+import { apps, redraw } from "./live.js";
+import { askingAboutLosses } from "./losses.js";
 import { badge, toast } from "./ui.js";
 import { needsPage } from "./unsaved.js";
 
@@ -19,13 +20,13 @@ async function follow(app, path, order, title, onStart) {
   const job = { ...newJob(), title };
   const hasStarted = () => jobs.get(path) === job;
   try {
-    await streamJson("POST", `${path}?detached=true`, order, undefined, (values) => {
+    await askingAboutLosses((losses) => streamJson("POST", `${path}?detached=true`, order, undefined, (values) => {
       if (!hasStarted() && values[0].error) throw new Problem(200, values[0].error);
       jobs.set(path, job);
       describeWork(app, title);
       applyMessages(job, values);
       onStart();
-    });
+    }, losses));
   } catch (problem) {
     if (!hasStarted()) throw problem;
   }
@@ -52,7 +53,11 @@ export function cloningView(app, route, report) {
     node,
     draw() {
       const job = jobs.get(appPath(app, route));
-      show(node, job);
+      // A clone's result and password end with the clone.
+      const clone = job?.result?.app?.name;
+      if (apps.has(clone)) job.wasListed = true;
+      else if (job?.wasListed) jobs.delete(appPath(app, route));
+      show(node, job && (!clone || apps.has(clone)));
       if (!job) return;
       text(title, job.title);
       state.set(...BADGES[job.ended] ?? ["errored", job.ended]);

@@ -58,6 +58,7 @@ function setServer(status, then) {
     body: h('p', 'No app gets it until you say so. Apps that have it already will restart.'),
     fields: [...(same ? [same] : []), ...form.account, form.to],
     ok: 'Test and save',
+    allowed: () => status.default || same?.control.checked || form.account[0].control.value.trim(),
     async submit() {
       const order = same?.control.checked ? form.order({ likeAlerts: true }) : form.order();
       // An app that waits for a restart already may have unfinished changes.

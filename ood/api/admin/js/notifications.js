@@ -45,7 +45,7 @@ function add(added) {
     try {
       await request("POST", TARGETS, target);
     } catch (problem) {
-      for (const fault of problem.faults ?? []) Object.assign(fault, { key: problem.invalidKey === "smtp" ? "smtp" : chosen, allowed: "" });
+      for (const fault of problem.faults ?? []) Object.assign(fault, { key: problem.invalidKey ?? chosen, allowed: "" });
       throw problem;
     }
     toast(chosen === "email" ? "Added. The mail server accepted a test message: check your inbox and spam folder" : "Added. The test succeeded");
@@ -61,8 +61,12 @@ export async function notificationsView(root) {
   const state = ({ id, error, waiting }) =>
     [error || (tested.has(id) && "test sent"), waiting && `${count(waiting, "message")} waiting`].filter(Boolean).join("; ") || "–";
   const rowActions = customCell((row) => {
-    const remove = () => tryAction("Removing the channel", () => request("DELETE", `${TARGETS}/${row.id}`).then(load).then(() => toast("Removed")));
     const label = `Remove ${row.target}${row.apps.length ? ` for ${row.apps.join(", ")}` : ""}`;
+    const remove = () => dialog({
+      title: `${label}?`, ok: "Remove", tone: "danger",
+      body: h("p", row.kind === "heartbeat" ? "Its pings stop, so that service will raise an alert." : "It is no longer notified. To add it again, you need its address and any login."),
+      submit: () => request("DELETE", `${TARGETS}/${row.id}`).then(load).then(() => toast("Removed")),
+    });
     return [[button("Remove", remove, { class: "btn danger", "aria-label": label })], null];
   });
   const result = customCell(() => {

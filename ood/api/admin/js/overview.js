@@ -66,7 +66,7 @@ export function siteLink() {
       const [url = ""] = siteUrls(app);
       show(node, url);
       attribute(node, "href", url);
-      text(words, url.replace(/^https:\/\//, ""));
+      text(words, url.replace(/^https:\/\//, "").replace(/[\w.-]*xn--[\w.-]+/, (host) => app.unicodeHosts?.[host] ?? host));
     },
   };
 }
@@ -194,7 +194,7 @@ export async function overview(root) {
     show(unfinished, !installations.node.hidden);
     show(none, !found.length);
     text(none, !link.loaded ? "Loading …" : query ? `No app matches ${query}.`
-      : rights.isLimited ? "You don't have access to any apps. Ask the server's administrator." : "No apps yet. Add one here, or run: ood init NAME SOURCE");
+      : rights.isLimited ? "You don't have access to any apps. Ask the server's administrator." : "No apps yet.");
     const online = allApps.filter((app) => ["online", "scheduled"].includes(shownState(app))).length;
     const asleep = allApps.filter((app) => app.state === "asleep").length;
     const stopped = allApps.filter((app) => !app.running).length;

@@ -2,7 +2,7 @@
 
 import { h } from './dom.js';
 import { escapeControls } from './format.js';
-import { forRole, hasShell, inWords } from './role-text.js';
+import { forPage, forRole, hasShell, inWords } from './role-text.js';
 
 /**
  * @typedef {{ kind: string, app: string, target: string, version: string, flags: string[],
@@ -39,8 +39,8 @@ async function remedyControl(remedy) {
   const { command = '' } = remedy;
   const control = await buttonFor(remedy).catch(() => null); // fails while ood is down
   if (control) return control;
-  if (hasShell()) return commandView(command);
-  return h('span', command.startsWith('ood help ') ? inWords(command) : 'Ask an administrator.');
+  if (command.startsWith('ood help ')) return h('span', inWords(command));
+  return hasShell() ? commandView(command) : h('span', 'Ask an administrator.');
 }
 
 /** @param {Remedy} remedy */
@@ -51,7 +51,12 @@ export function remedyView(remedy) {
   if (command) {
     remedyControl(remedy).then((control) => {
       // A link's label says as much as a lead such as "see its log".
-      if (control.href && words && /^(see|for the)[\w ]*$/.test(text)) words.remove();
+      if (
+        (control.href || command.startsWith('ood help ')) &&
+        words &&
+        /^(see|for the)[\w ]*$/.test(text)
+      )
+        words.remove();
       else if (words) control.hidden = false; // the words lead to it, even on its own page
       node.append(control);
     });
@@ -59,13 +64,20 @@ export function remedyView(remedy) {
   return node;
 }
 
+/** @param {Remedy[]} remedies */
+const remedyViews = (remedies) =>
+  remedies
+    .map((remedy) => ({ ...remedy, text: forPage(remedy.text ?? '') }))
+    .filter(({ text, command }) => text || command)
+    .map(remedyView);
+
 /**
  * An error's details and remedies. Older records and the page's own errors have only a hint.
  * @param {Failure} failure
  */
 export function adviceView({ details = [], remedies = [], hint = '' }) {
-  const all = [...details.map((text) => ({ text })), ...remedies];
-  return (all.length || !hint ? all : [{ text: hint }]).map(remedyView);
+  const advice = details.length || remedies.length ? remedies : [{ text: hint }];
+  return [...details.map((text) => remedyView({ text })), ...remedyViews(advice)];
 }
 
 /** @param {Failure} failure */
@@ -78,5 +90,5 @@ export const findingView = ({ cause, evidence = [], remedies = [] }) =>
     'div.finding',
     h('p', forRole(cause)),
     evidence.map((line) => h('p.doc', escapeControls(line))),
-    remedies.map(remedyView)
+    remedyViews(remedies)
   );

@@ -1,7 +1,7 @@
 // The buttons for remedies. Each uses the ordinary API, and none changes anything without a dialog.
 
 import * as actions from './actions.js';
-import { appPath, followSteps, request, rights } from './api.js';
+import { appPath, followSteps, lazy, request, rights } from './api.js';
 import { dismissSigns, maintain } from './app-dialogs.js';
 import { deployDialog, startDeployment } from './deploy-dialog.js';
 import { SUBMITTED, dialog } from './dialog.js';
@@ -13,7 +13,7 @@ import { apps, problems } from './live.js';
 import { enableMail } from './mail.js';
 import { makePrivate, publish } from './privacy.js';
 import { followUp } from './remedy-outcome.js';
-import { settingsRemedy } from './remedy-settings.js';
+import { plannedApps, settingsRemedy } from './remedy-settings.js';
 import { rollbackDialog } from './rollback-dialog.js';
 import { undoChange } from './settings-history.js';
 import { confirmRestore, takeSnapshot } from './snapshots.js';
@@ -106,6 +106,33 @@ function deployment({ app, target: source, version: ref, flags }) {
   return { label: `Deploy ${app}`, open: () => deployDialog(app, order) };
 }
 
+/** @type {(label: string) => Offers[string]} */
+const task = (label) => (action) => ({
+  label,
+  open: () => lazy('./tab-jobs.js', 'offerTask')(action),
+});
+
+/**
+ * Puts a correction into the form "Add an app".
+ * @type {Offers[string]}
+ */
+function addAgain(action) {
+  const app = [...plannedApps.keys()].at(-1);
+  if (!app) return { label: 'Add it again', href: '#/add' };
+  if (action.settings.length) return settingsRemedy({ ...action, app });
+  const value = action.version || action.target;
+  const name = action.version ? 'ref' : action.target ? 'database' : 'source';
+  function open() {
+    const input = /** @type {HTMLInputElement} */ (document.querySelector(`main [name=${name}]`));
+    if (value) {
+      input.value = value.includes(',') && !action.version ? 'ask' : value;
+      input.dispatchEvent(new Event('input', { bubbles: true }));
+    }
+    input.focus();
+  }
+  return { label: value ? 'Put it into the form' : 'Go to the form', open };
+}
+
 /** @type {Offers} */
 const FOR_ALL = {
   why: link('See why', 'deaths'),
@@ -149,6 +176,9 @@ const FOR_DEVELOPERS = {
       () => deploying(app, { security: true })
     ),
   configure: settingsRemedy,
+  plan: link('See its plan', 'plan'),
+  add_cron_job: task('Add the cron job'),
+  add_worker: task('Add the worker'),
   rollback: ({ app, target }) => ({
     label: `Roll back ${app}`,
     open: () => rollbackDialog(app, target),
@@ -196,6 +226,11 @@ const FOR_ADMINISTRATORS = {
     confirmed(`Take a snapshot of ${app}`, 'It is kept until you remove it.', () =>
       takeSnapshot(app)
     ),
+  init: addAgain,
+  refresh_clone: ({ app, target }) => ({
+    label: `Refresh ${target}`,
+    open: () => lazy('./tab-clones.js', 'refresh')(app, target),
+  }),
   add_database: link('Add a database', 'database'),
   advance_sequences: ({ app, target: script }) =>
     confirmed('Move the sequence', 'New rows get higher IDs. No existing row changes.', () =>

@@ -1,4 +1,4 @@
-// Rewords ood's sentences for users who have no shell on the server. It never creates a control.
+// Rewords ood's sentences for the page, and for users without a shell. It never creates a control.
 
 /** The list tells "ood restart" from "ood restarts". A test compares it with the command line's. */
 const COMMAND_NAMES = `
@@ -14,6 +14,11 @@ const SUGGESTION = new RegExp(
     `((?:echo [^|]*\\| )?${START}(?:'[^']*'|\\([^)]*\\)|(?![;,.:] |\\.$)[^)\\n])*)`,
   'gm'
 );
+
+/** An option in parentheses, after words that say the same. A test holds messages to these forms. */
+const ASIDE = / \((?:[a-z ]+ )?--[a-z][^()]*\)/g;
+/** The end of a remedy, or all of it, that only the command line can follow. */
+const SHELL_ONLY = /(?:^|; |, or )(?:(?!; |, or ).)*\b(?:add|omit|use|with) --[a-z].*/;
 
 /** @type {[RegExp, string][]} */
 const FOR_ALL = [
@@ -31,27 +36,39 @@ const FOR_DEVELOPERS = [
   [/^ood rollback \S+( \w\S*)?$/, 'use Roll back'],
   [/^ood config -a \S+ -s env\.(\w+) VALUE$/, 'set $1 under Settings'],
 ];
+/** @type {[RegExp, string][]} */
+const FOR_ADMINISTRATORS = [
+  [/^ood deploy \S+ --on-push$/, 'see Webhook under Settings'],
+  [/^ood config -a \S+$/, 'see All settings'],
+  [/^ood config -a \S+ --unset (\S+)$/, 'reset $1 under All settings'],
+];
 
 /** Undefined in a report, which has no user. */
 const pageAccess = () => document.documentElement.dataset.access;
 export const hasShell = () => !['develop', 'read'].includes(pageAccess() ?? '');
 
 /**
- * Says where the page does what a command does, or else whom to ask.
+ * Says where the page does what a command does, or else whom to ask; nothing to a user with a shell.
  * @param {string} command
  */
 export function inWords(command) {
-  const known = [...FOR_ALL, ...(pageAccess() === 'develop' ? FOR_DEVELOPERS : [])];
+  const known = [...FOR_ALL, ...(pageAccess() === 'read' ? [] : FOR_DEVELOPERS)];
+  if (hasShell()) known.push(...FOR_ADMINISTRATORS);
   const steps = command.split(' && ').map((step) => {
     const found = known.find(([form]) => form.test(step));
     return found && step.replace(...found);
   });
-  return steps.every(Boolean) ? steps.join(', then ') : 'ask an administrator';
+  return steps.every(Boolean) ? steps.join(', then ') : hasShell() ? '' : 'ask an administrator';
 }
 
 /**
- * Returns one of ood's sentences without the commands that the user can't run.
+ * Returns one of ood's sentences with only the commands that the user needs, and can run.
  * @param {string} sentence
  */
 export const forRole = (sentence) =>
-  hasShell() ? sentence : sentence.replace(SUGGESTION, (_, command) => inWords(command));
+  pageAccess()
+    ? sentence.replace(ASIDE, '').replace(SUGGESTION, (all, command) => inWords(command) || all)
+    : sentence;
+
+/** @param {string} advice the text of a remedy; the result may be empty */
+export const forPage = (advice) => forRole(advice).replace(SHELL_ONLY, '');

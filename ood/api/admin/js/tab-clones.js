@@ -16,17 +16,18 @@ function clone(original) {
   const ref = field("ref", "Branch, tag or commit", textInput("the current release"));
   const data = checkField("data", "Copy its files and databases", true);
   const secrets = checkField("secrets", "Copy its environment variables and secrets", true, "Replace production's keys before you give somebody access to the clone.");
+  const start = checkField("start", "Start it", true, "Leave it stopped if it first needs other settings, such as a database of its own.");
   dialog({
-    title: `Clone ${original}`, ok: "Clone", fields: [name, ref, data, secrets],
+    title: `Clone ${original}`, ok: "Clone", fields: [name, ref, data, secrets, start],
     body: h("p", `The clone has a password or a private link, runs no jobs, gets no backups, and can't connect to other servers. ${original} keeps serving.`),
     submit: () => {
-      const order = { name: name.control.value.trim(), ref: ref.control.value.trim() || undefined, data: data.control.checked, secrets: secrets.control.checked };
+      const order = { name: name.control.value.trim(), ref: ref.control.value.trim() || undefined, data: data.control.checked, secrets: secrets.control.checked, start: start.control.checked };
       return startCloning(original, "clones", order, { title: `Cloning to ${order.name}`, verb: "Clone" });
     },
   });
 }
 
-function refresh(original, name) {
+export function refresh(original, name) {
   dialog({
     title: `Refresh ${name}?`, ok: "Refresh", tone: "danger",
     body: h("p", `${name} gets the release and data of ${original} again, and then deploys its own branch. Its settings and env files stay, and a snapshot keeps its previous data.`),

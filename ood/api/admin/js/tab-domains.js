@@ -11,8 +11,8 @@ import { badge, button, customCell, field, grid, hostName, textInput, toast } fr
 
 /**
  * @typedef {[state: string, words: string, reason?: string]} Https
- * @typedef {{ host: string, url?: string, isAdded: boolean, note: string, https: Https }} Domain
- * @typedef {(edit: (domains: string[]) => string[]) => Promise<unknown>} ChangeDomains
+ * @typedef {{ host: string, name: string, url?: string, isAdded: boolean, note: string, https: Https }} Domain
+ * @typedef {(edit: (domains: string[]) => string[], more?: object) => Promise<unknown>} ChangeDomains
  */
 
 /**
@@ -43,10 +43,12 @@ function domainsOf(app, { domains, redirects }) {
   urls.delete('127.0.0.1');
   const own = app.name.includes('.') ? [app.name] : [];
   return [...new Set([...own, ...domains, ...urls.keys()])].map((host) => {
-    const isAdded = domains.includes(host);
     const target = redirects[host]?.to;
-    const note = target ? `redirects to ${target}` : isAdded ? '' : "from the app's name";
-    return { host, url: urls.get(host), isAdded, note, https: httpsOf(app, host) };
+    const isAdded = domains.includes(host) || (Boolean(target) && !own.includes(host));
+    const name = app.unicodeHosts[host] ?? host;
+    const origin = target ? `redirects to ${target}` : !isAdded && "from the app's name";
+    const note = [name !== host && host, origin].filter(Boolean).join(', ');
+    return { host, name, url: urls.get(host), isAdded, note, https: httpsOf(app, host) };
   });
 }
 
@@ -73,23 +75,28 @@ function addDialog(change) {
 
 /**
  * @param {ChangeDomains} change
- * @param {string} host
+ * @param {Domain} domain
  */
-function removeDialog(change, host) {
+function removeDialog(change, { host, name }) {
   dialog({
-    title: `Remove ${host}?`,
+    title: `Remove ${name}?`,
     ok: 'Remove',
     tone: 'danger',
-    body: h('p', 'Links to this domain may stop working. Its DNS records are not changed.'),
+    body: h(
+      'p',
+      'Links to this domain may stop working: it no longer serves or redirects. Its DNS records are not changed.'
+    ),
     async submit() {
-      await change((domains) => domains.filter((other) => other !== host));
-      toast(`${host} removed`);
+      await change((domains) => domains.filter((other) => other !== host), {
+        [`redirects.${host}`]: null,
+      });
+      toast(`${name} removed`);
     },
   });
 }
 
-const hostCell = customCell((/** @type {Domain} */ { host }) => {
-  const link = h('a', { target: '_blank', rel: 'noopener noreferrer' }, hostName(host));
+const hostCell = customCell((/** @type {Domain} */ { name }) => {
+  const link = h('a', { target: '_blank', rel: 'noopener noreferrer' }, hostName(name));
   const remark = h('small');
   const update = (/** @type {Domain} */ { url, note }) => {
     attribute(link, 'href', url);
@@ -110,10 +117,10 @@ const httpsCell = customCell(() => {
 
 /** @param {ChangeDomains} change */
 const removeCell = (change) =>
-  customCell((/** @type {Domain} */ { host }) => {
-    const remove = button('Remove', () => removeDialog(change, host), {
+  customCell((/** @type {Domain} */ domain) => {
+    const remove = button('Remove', () => removeDialog(change, domain), {
       class: 'btn danger',
-      'aria-label': `Remove ${host}`,
+      'aria-label': `Remove ${domain.name}`,
     });
     return [[remove], (/** @type {Domain} */ { isAdded }) => show(remove, isAdded)];
   });
@@ -126,9 +133,13 @@ export async function domainsTab(root, name) {
   /** @type {any} */
   const config = await watchConfig(name);
   /** @type {ChangeDomains} */
-  const change = (edit) => {
+  const change = (edit, more) => {
     const { domains } = config.values;
-    return saveSettings(appPath(name), { domains: edit(domains), ifUnchanged: { domains } });
+    return saveSettings(appPath(name), {
+      domains: edit(domains),
+      ...more,
+      ifUnchanged: { domains },
+    });
   };
   const columns = [
     ['Domain', 'name', hostCell],

@@ -50,14 +50,14 @@ const KINDS = [{
 
 const reason = ({ job, workers, trouble }) => [job ? job.lastRun?.reason : workers[0]?.reason, ...trouble].filter(Boolean).join("; ");
 
-/** Change the task `existing`, or add one. */
-function edit({ setting, noun, example, fields: makeFields, toFields, toEntry }, config, existing) {
+/** Change the task `existing`, or add one; `offered` are the first values of a new one's fields. */
+function edit({ setting, noun, example, fields: makeFields, toFields, toEntry }, config, existing, offered = {}) {
   const name = field("name", "Name", textInput(example), "It marks the output in the app's log.");
   const fields = makeFields();
   const stored = existing ? config.values[setting][existing] : null;
-  if (stored) for (const item of fields) item.control.value = toFields(stored)[item.name] ?? "";
+  for (const item of [name, ...fields]) item.control.value = (stored ? toFields(stored) : offered)[item.name] ?? "";
   const chosenName = () => existing ?? name.control.value.trim();
-  dialog({
+  return dialog({
     title: existing ? `Change ${existing}` : `Add a ${noun}`, ok: existing ? "Save" : "Add", fields: existing ? fields : [name, ...fields],
     allowed: () => chosenName() && fields.every((item) => item.name === "timezone" || item.control.value.trim()),
     submit: async () => {
@@ -71,6 +71,13 @@ function edit({ setting, noun, example, fields: makeFields, toFields, toEntry },
       toast(`${task} saved`);
     },
   });
+}
+
+/** Open the form for the task that a remedy offers. */
+export async function offerTask({ kind, app, target: name, settings }) {
+  const config = await watchConfig(app), chosen = KINDS[kind === "add_cron_job" ? 0 : 1];
+  const offered = { name, ...Object.fromEntries(settings.map(({ key, value }) => [key, value])) };
+  edit(chosen, config, Object.hasOwn(config.values[chosen.setting], name) ? name : undefined, offered).addEventListener("close", config.close);
 }
 
 const confirmRemoval = ({ setting, noun }, config, task) => dialog({

@@ -4,7 +4,8 @@ import { appPath, request, streamJson } from "./api.js";
 import { h, saveFile, show, text } from "./dom.js";
 import { beginAction, showLoadError, tryAction } from "./failures.js";
 import { clock, count, dateTime, escapeRegExp, onMachine, stripAnsi } from "./format.js";
-import { link, live } from "./live.js";
+import { apps, link, live } from "./live.js";
+import { remedyView } from "./remedies.js";
 import { button, newId, searchInput, toast } from "./ui.js";
 
 const LINES_KEPT = 2000;
@@ -101,7 +102,12 @@ export function logTab(root, name, moment = "") {
   const extra = h("div.extra", stream, worker, h("label.inline", "From", from), h("label.inline", "until", until), save,
     h("label.inline", { for: "log-wrap" }, wrap, "Wrap lines"));
   const unfold = button("Filters", () => unfold.setAttribute("aria-expanded", String(extra.classList.toggle("open"))), { class: "btn unfold", "aria-expanded": "false" });
-  root.append(h("div.toolbar", find, pause, now, unfold, extra), h("div.found", status, older), box);
+  const off = h("div.card.notice", { hidden: true }, remedyView({
+    text: "The access log is off. To log requests from now on", command: `ood config -a ${name} -s accessLog combined`,
+    actions: [{ kind: "configure", app: name, settings: [{ key: "accessLog", value: "combined" }] }],
+  }));
+  const drawOff = () => show(off, isAccess() && apps.get(name)?.hasAccessLog === false);
+  root.append(h("div.toolbar", find, pause, now, unfold, extra), h("div.found", status, older), off, box);
 
   let kept = [];
   let waiting = [];
@@ -183,6 +189,7 @@ export function logTab(root, name, moment = "") {
     show(pause, !until.value);
     show(now, until.value);
     show(worker, !isAccess());
+    drawOff();
     text(status, paused ? `${some}; paused, ${missed} newer` : some + more);
   }
 
@@ -287,6 +294,7 @@ export function logTab(root, name, moment = "") {
   live.addEventListener("link", onLinkChange);
   read();
   return {
+    draw: drawOff,
     close() {
       live.removeEventListener("link", onLinkChange);
       clearTimeout(timer);

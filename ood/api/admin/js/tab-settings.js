@@ -42,7 +42,7 @@ function basicRows(declared, app, only) {
 /** Change settings, with a question if that is risky and a toast for any warnings. Returns all values. */
 export async function saveSettings(path, body) {
   const values = await unlessUnsafe("Save", (overwrite) => request("PATCH", path, overwrite ? { ...body, overwrite } : body));
-  if (values.warnings?.length) toast("machines" in body ? "Check where its data is" : "Check who has access now", "warn", values.warnings.join(" "));
+  if (values.warnings?.length) toast("Saved, with a warning", "warn", values.warnings.join(" "));
   return values;
 }
 
@@ -231,9 +231,12 @@ export async function settingsTab(root, name) {
   await more.load();
   const made = await basicForm(root, name);
   root.append(more.node);
+  const access = h("p.value", { role: "status" });
+  root.querySelector("[name=basicAuthPaths]")?.closest(".setting").after(h("div.setting.plain",
+    h("div.what", h("span.label", "Who has access"), h("p.doc", "From all access rules, as they are saved.")), access));
   // The app's page reports a deleted app.
   const unsubscribe = reloadOn("configured", name, () => more.load().catch(() => {}));
-  return { close: () => { unsubscribe(); made.close(); } };
+  return { draw: (app) => text(access, app.access.replace(/^./, (first) => first.toUpperCase())), close: () => { unsubscribe(); made.close(); } };
 }
 
 export async function serviceSettings(root) {

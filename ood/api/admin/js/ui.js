@@ -1,7 +1,7 @@
 // Shared components: badges, buttons, tables, toasts and form fields.
 
 import { List, attribute, h, icon, show, text } from "./dom.js";
-import { forRole } from "./role-text.js";
+import { forPage, forRole } from "./role-text.js";
 
 const STATES = {
   online: ["ok", "online"],
@@ -83,7 +83,7 @@ export function empty(...message) {
 }
 
 /** An error as plain text, for places without room for buttons. */
-export const errorText = ({ message, hint }) => forRole([message, hint].filter(Boolean).join("\n"));
+export const errorText = ({ message, hint }) => [forRole(message ?? ""), forPage(hint ?? "")].filter(Boolean).join("\n");
 
 /** A cell with more than text: `make(item)` returns `[nodes, update]`. */
 export const customCell = (make) => ({ make });
@@ -218,7 +218,7 @@ export function showFaults(fields, faults) {
   let first = null;
   for (const { key, problem, allowed } of faults) {
     const at = fields.find((item) => item.name === key || key.startsWith(`${item.name}.`));
-    const message = `${problem}${allowed ? ` (allowed: ${allowed})` : ""}`;
+    const message = `${forRole(problem)}${allowed ? ` (allowed: ${forPage(allowed)})` : ""}`;
     if (!at) unmatched.push(`${key}: ${message}`);
     else {
       at.fault(key === at.name ? message : `${key} ${message}`);

@@ -16,6 +16,8 @@ const lockOutWarning = (consequence) => h("p.warn", h("strong", "This is your ow
 const WAY_BACK = "Only another administrator, or root on the server, can undo that.";
 
 async function checkIsNew(user) {
+  // Such a name would change the request's path.
+  if (/^\.*$/.test(user)) throw Object.assign(new Error("invalid name"), { faults: [{ key: "name", problem: user ? "is not a name" : "is missing" }] });
   const { users } = await request("GET", "/users");
   if (users.some((known) => known.name === user)) throw new Error(`${user} already exists. To change the password or the role, use the buttons in the list.`);
 }
@@ -112,7 +114,7 @@ export async function usersView(root) {
     ...(me.webUrl ? [["Second factor", "whole", secondFactorText]] : []),
     ["", "acts", rowActions(view)],
   ], (user) => user.name);
-  const none = empty("No users yet: logging in requires the token or a link from ood web. Add a user for each colleague.");
+  const none = empty("No users yet: only root on the server can log in. Add a user for each colleague.");
   const tokens = tokenList();
   const ways = [["Invite", () => inviteNew(view)], ["Add user", () => add(view)]];
   const [usual, other] = me.webUrl ? ways : ways.reverse();

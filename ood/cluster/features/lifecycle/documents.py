@@ -124,7 +124,7 @@ def _reunited(name: str, shared: App, local: App, machine: Machine, former: Form
         return shared
     raise ConflictError(
         f"the cluster also has an app {name}",
-        (f"to use the cluster's: --apps {REMOVE}", "to keep both, rename one"),
+        (f"to use the cluster's, add --apps {REMOVE}", "to keep both, rename one"),
     )
 
 

@@ -168,7 +168,7 @@ class _Validator:
     def _check_charset(self, second: bytes, values: list[bytes]) -> None:
         if second == b"NAMES" and (named := AMBIGUOUS_CHARSETS.intersection(values)):
             reason = f"the dump is written in the character set {display_text(min(named)).lower()}"
-            raise DumpError(reason, "export it with --default-character-set=utf8mb4")
+            raise DumpError(reason, "export it with mysqldump --default-character-set=utf8mb4")
 
     def _check_ending(self) -> None:
         if self._ending is not None:

@@ -190,6 +190,8 @@ class _Translator:
             if self._redirected_to(other) is site and isinstance(answer, Return):
                 redirect = f"{answer.status} {redirect_target(answer, other.locations[0])}"
                 values.setdefault("redirects", {}).update(dict.fromkeys(other.names, redirect))
+                if words := [host for host in other.names if "." not in host]:
+                    values["domains"] = (*values["domains"], *words)  # or they'd pass for paths
         if app is not None and (own := _own_rules(app, values)):
             reason = f"leads to {name}, whose own {', '.join(own)} would have to be merged with it"
             raise UnsupportedError(root.source, reason)
