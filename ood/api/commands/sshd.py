@@ -87,7 +87,7 @@ class SshdSettings:
             if output := program_output(*query) or program_output(*query, "-G"):
                 return cls.parse(user, output)
             raise ConflictError(
-                "sshd doesn't report its configuration, so a key might get more than its app",
+                "sshd is stopped or misconfigured, so ood can't check that it confines a key",
                 (START, Remedy("see", "sudo sshd -T")),
             )
 

@@ -84,5 +84,6 @@ class UsageHandlers(OperationGroup):
         found = usage.report(is_shown)
         known = {*(recorder.apps if allowed is None else allowed)}
         if unknown := asked - known - {one.app for one in found.apps}:
-            raise unknown_app(min(unknown), known)
+            # A limited caller's response hides only the names that exist, which would reveal them.
+            raise unknown_app(min(unknown) if allowed is None else "of that name", known)
         return replace(found, csv=spreadsheet.to_csv(found.apps)) if query["csv"] else found

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from base64 import b64encode
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote, unquote
 
+from ood.api.access.tokens import PREFIX
+from ood.api.sessions import digest_of
 from ood.model.secrecy.values import RANDOM
 from ood.system.redaction import UNIQUE_LENGTH_MIN, redact_passwords
 
@@ -21,6 +24,7 @@ WEAK_LENGTH_MIN = 6
 REGISTRY = "a token of git or npm"
 
 _LOGIN = re.compile(r"""[a-z]://([^\s/@:"']{0,512})(?::([^\s/@"']{0,512}))?@""")
+_API_TOKEN = re.compile(rf"{PREFIX}[\w-]{{43}}".encode())
 _TOKEN = re.compile(r"(?=.*[A-Z])(?=.*\d)[\w.-]{20,}")
 _REGISTRY_LOGIN = re.compile(
     r"""(?im)(?:_authToken|_auth|_password|npmAuthToken|npmAuthIdent|\btoken|\bpassword"""
@@ -79,6 +83,10 @@ class SecretSearch:
             is_present = secret.value.encode() in content
             if is_present and redact_passwords(content, [secret.value]) != content:
                 return secret
+        for token in map(bytes.decode, _API_TOKEN.findall(content)):
+            digest = b64encode(digest_of(token)).decode()  # all that ood stores of it
+            if any(secret.value == digest for secret in self.secrets):
+                return Secret(token, "an API token")
         return None
 
     def find_in_file(self, path: Path) -> Secret | None:

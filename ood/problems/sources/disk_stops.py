@@ -121,7 +121,7 @@ class DiskStops:
                 cause=cause + (f"{GROWN}{join_names(stop.grown)}." if stop.grown else ""),
                 remedies=(
                     Remedy(text, f"sudo du -xah {quote(where)} | sort -h | tail -n 20"),
-                    Remedy("or start it now", actions.start(app)),
+                    Remedy("start it now", actions.start(app)),
                 ),
             )
 
