@@ -42,8 +42,8 @@ smtp_secure=true smtp_starttls=false smtp_plaintext=false
 _NODE = """\
 node --version | grep '^v{major}\\.' || {{
     arch=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
-    curl -fO "https://nodejs.org/dist/v{version}/node-v{version}-linux-$arch.tar.gz"
-    mkdir node && tar -xf node-v*.tar.gz -C node --strip-components=1 --no-same-owner
+    curl -fO "https://nodejs.org/dist/v{version}/node-v{version}-linux-$arch.tar.xz"
+    mkdir node && tar -xf node-v*.tar.xz -C node --strip-components=1 --no-same-owner
 }}"""
 _UNIT = """\
 cat >/etc/systemd/system/{unit}.service <<END
@@ -72,7 +72,7 @@ systemctl restart nginx"""
 _PACKAGES = {"postgres": "postgresql", "mariadb": "mariadb-server", "redis": "redis-server"}
 _LOADS = {
     "postgres": """\
-runuser -u postgres -- psql -v ON_ERROR_STOP=1 <<END
+runuser -u postgres -- env -C / psql -v ON_ERROR_STOP=1 <<END
 CREATE USER "$postgres_user" PASSWORD '$postgres_password';
 CREATE DATABASE "$postgres_database" OWNER "$postgres_user";
 \\c "$postgres_database"{extensions}
@@ -233,7 +233,7 @@ class Instructions:
         app, user, code = self.app, self._user, self.manifest.code
         engines = [database.engine for database in self.manifest.databases]
         packages = [*filter(None, map(_PACKAGES.get, engines)), *app.system_packages]
-        packages += ["nginx"] if app.type == STATIC else ["curl", "openssl"]
+        packages += ["nginx"] if app.type == STATIC else ["curl", "openssl", "xz-utils"]
         packages += ["cron"] if app.cron_jobs or app.schedule else []
         install = f"apt-get update && apt-get install {join(packages)}"
         if app.type == STATIC:
