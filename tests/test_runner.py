@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.runner import results, selection
 from tests.runner.scheduling import Lane, Queue
 from tests.runner.selection import CAPACITY, Group
-from tests.support.cgroup import private_group, systemd_groups
+from tests.support.cgroup import private_groups, systemd_groups
 
 ROOT = Path(__file__).parents[1]
 SAMPLE = """
@@ -155,11 +155,12 @@ class RunTests(SynchronousTestCase):
         if not (own := systemd_groups()) or not all(os.access(group, os.W_OK) for group in own):
             self.skipTest("no control group can be made here")
         (self.directory / "abandons.py").write_text(ABANDONS_GROUP)
-        with private_group(own[0]) as in_use:
+        with private_groups(own[0]) as (in_use,):
             self.runner("run", "abandons")
             self.assertTrue(in_use.exists())
         groups = (self.directory / "abandons.py.groups").read_text().split()
         self.assertEqual([*map(os.path.exists, groups)], [False] * len(own))
+        self.assertEqual(len({*map(os.path.basename, groups)}), 1)
 
     def test_report_names_failures_unlisted_skips_and_retries(self):
         (self.directory / "sample.py").write_text(SAMPLE)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import fcntl
 import os
 import re
+import secrets
 import signal
-import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -32,16 +32,20 @@ def systemd_groups() -> list[Path]:
 
 
 @contextmanager
-def private_group(parent: Path) -> Iterator[Path]:
-    """Create a group, and remove it with its processes. A lock on it shows that its test lives."""
+def private_groups(*parents: Path) -> Iterator[list[Path]]:
+    """Create a group in each parent, and remove them with their processes.
+
+    A lock on a group shows that its test lives. All have one name, because systemd assumes so.
+    """
+    name = PREFIX + secrets.token_hex(4)
     with ExitStack() as stack:
-        with _locked(parent):
-            group = Path(tempfile.mkdtemp(prefix=PREFIX, dir=parent))
-            group.chmod(0o755)
-            stack.enter_context(_locked(group))
-        stack.callback(_remove, group)
-        _remove_abandoned(parent)
-        yield group
+        for parent in parents:
+            _remove_abandoned(parent)
+            with _locked(parent):
+                (parent / name).mkdir()
+                stack.enter_context(_locked(parent / name))
+            stack.callback(_remove, parent / name)
+        yield [parent / name for parent in parents]
 
 
 def remove_abandoned_groups() -> None:
@@ -95,7 +99,7 @@ def memory_limit(count: int) -> Iterator[Path]:
     ):
         if not os.access(parent / "cgroup.procs", os.W_OK):
             continue
-        with private_group(parent) as group:
+        with private_groups(parent) as (group,):
             if (group / limit).exists():
                 (group / limit).write_text(str(count))
                 with suppress(OSError):  # a kernel without swap accounting

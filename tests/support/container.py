@@ -8,10 +8,10 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.cgroup import private_group, systemd_groups
+from tests.support import cgroup
 from tests.support.ood import PROGRAMS
 
 ROOT = Path(__file__).parents[2]
@@ -90,7 +90,9 @@ def lacks() -> str:
     if os.geteuid() != 0 or shutil.which("systemd-nspawn") is None:
         return "this needs root and systemd-nspawn (apt install systemd-container)"
     probe = subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False)
-    if probe.returncode != 0 or not all(os.access(group, os.W_OK) for group in systemd_groups()):
+    if probe.returncode != 0 or not all(
+        os.access(group, os.W_OK) for group in cgroup.systemd_groups()
+    ):
         return "this needs namespaces and control groups (docker run --privileged)"
     return ""
 
@@ -142,8 +144,8 @@ def boot_command(name: str = "ood-test") -> list[str]:
 @contextmanager
 def private_groups() -> Iterator[str]:
     """Create control groups for a container; yield their paths, separated by spaces."""
-    with ExitStack() as stack:
-        yield " ".join(str(stack.enter_context(private_group(own))) for own in systemd_groups())
+    with cgroup.private_groups(*cgroup.systemd_groups()) as groups:
+        yield " ".join(map(str, groups))
 
 
 def _write_units(directory: Path, module: str, units: dict[str, str]) -> None:
