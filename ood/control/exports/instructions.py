@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from shlex import join, quote
 
+from ood.deploy.nodes.releases import NPM_REGISTRY
 from ood.model.apps.types import JOB, STATIC
 from ood.model.data.app_archive import DATA, DATABASES, ArchivedDatabase, ArchiveManifest
 from ood.model.data.engines import PORTS, SQL, TITLES
@@ -42,8 +43,9 @@ smtp_secure=true smtp_starttls=false smtp_plaintext=false
 _NODE = """\
 node --version | grep '^v{major}\\.' || {{
     arch=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
-    curl -fO "https://nodejs.org/dist/v{version}/node-v{version}-linux-$arch.tar.xz"
-    mkdir node && tar -xf node-v*.tar.xz -C node --strip-components=1 --no-same-owner
+    curl -fo node.tar "https://nodejs.org/dist/v{version}/node-v{version}-linux-$arch.tar.xz" ||
+        curl -fo node.tar "{registry}/node-linux-$arch/-/node-linux-$arch-{version}.tgz"
+    mkdir -p node && tar -xf node.tar -C node --strip-components=1 --no-same-owner
 }}"""
 _UNIT = """\
 cat >/etc/systemd/system/{unit}.service <<END
@@ -246,7 +248,8 @@ class Instructions:
             yield "Serve its files:", f". ./server.env\nchmod 711 . */\n{setup}"
             return
         if self.node:
-            install += "\n" + _NODE.format(major=self.node.partition(".")[0], version=self.node)
+            major = self.node.partition(".")[0]
+            install += "\n" + _NODE.format(major=major, version=self.node, registry=NPM_REGISTRY)
         mongodb = " Install MongoDB and its tools too, by MongoDB's own instructions."
         yield f"Install the programs that it needs.{mongodb * ('mongodb' in engines)}", install
         yield (
