@@ -78,6 +78,7 @@ class MonitoringSubsystem:
             home,
             store,
             more_locations=servers.write_locations,
+            database_size=servers.size,
             cleanup=subsystems.controller.make_disk_cleanup(
                 home, Runner(reactor, clock), deferToThread
             ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -22,6 +22,7 @@ from ood.databases.server_process import DATA, LOG
 from ood.databases.service import Databases
 from ood.errors import LossyRemedy, NotFoundError, OodError, Remedy
 from ood.interfaces import IStore
+from ood.interfaces.data import IMeasuringEngine
 from ood.model.data.engines import PORTS
 from ood.model.data.env_references import LOCAL_HOSTS
 from ood.model.document import Document
@@ -153,6 +154,29 @@ class DatabaseProbe(PeriodicProbe):
                 yield WriteLocation(
                     f"{path}/pg_wal", server.subject, server.apps
                 )  # it may be a link
+
+    async def size(self, app: str, subjects: Container[str]) -> int | None:
+        """Return the bytes of the databases that ood has created for an app on these servers.
+
+        :returns: None if there are none, or one can't be measured.
+        """
+        servers = [one for one in self._servers.values() if one.subject in subjects]
+        places = {(one.login.engine, one.login.port) for one in servers if app in one.apps}
+        logins = [
+            login
+            for login in self._databases.of(app)
+            if (login.engine, login.port) in places and not login.external
+            if login.engine != "redis"  # its size is that in memory
+        ]
+        with suppress(OodError):
+            engines = ((self._databases.engine_of(login), login) for login in logins)
+            sizes = [
+                await IMeasuringEngine(engine).size(login)
+                for engine, login in engines
+                if IMeasuringEngine.providedBy(engine)
+            ]
+            return sum(sizes) if sizes else None
+        return None
 
     async def _survey(self) -> list[Trouble]:
         self._update_servers()

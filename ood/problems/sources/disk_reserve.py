@@ -12,7 +12,7 @@ import os
 import signal
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
@@ -35,8 +35,8 @@ from ood.problems.sources.core.filling import (
     Room,
     Writer,
 )
-from ood.problems.sources.disk_stops import DiskStops
-from ood.problems.sources.disk_writers import Census, OpenFile, Pauses, end, writer_of
+from ood.problems.sources.disk_stops import DATABASE, DiskStops
+from ood.problems.sources.disk_writers import SENT, Census, OpenFile, Pauses, end, writer_of
 from ood.system import suspend
 from ood.system.accounts import find_account
 from ood.system.oomkiller import MemoryConsumer, OomKiller
@@ -77,6 +77,7 @@ class ReserveContext:
     :ivar directories: returns those to which an app may write.
     :ivar is_shared: called with a disk and an app; whether other apps write to that disk.
     :ivar free: frees ood's own files on a disk if that is due; returns whether there were any.
+    :ivar database_size: called with a disk and an app; None if it has no database there.
     """
 
     clock: IReactorTime
@@ -87,6 +88,7 @@ class ReserveContext:
     directories: Callable[[str], Iterable[str]]
     is_shared: Callable[[str, str], bool]
     free: Callable[[str], Awaitable[bool]]
+    database_size: Callable[[str, str], Awaitable[int | None]]
 
 
 @dataclass
@@ -97,6 +99,7 @@ class _Inquiry:
     :ivar first: the largest paths of each app at its first measurement.
     :ivar census: taken at the last measurement, like the count of ``finished`` processes.
     :ivar is_due: whether a step has been lost since.
+    :ivar senders: the apps whose databases are measured; ``database_blame`` has their growth.
     """
 
     blame: Blame = field(default_factory=Blame)
@@ -105,6 +108,8 @@ class _Inquiry:
     census: Census | None = None
     finished: Counter[str] = field(default_factory=Counter)
     is_due: bool = False
+    senders: set[str] = field(default_factory=set)
+    database_blame: Blame = field(default_factory=Blame)
 
 
 @dataclass
@@ -203,7 +208,9 @@ class ReserveEnforcer:
             end(self._condemned.intersection(busy), self._reason, signal.SIGKILL)
             if loss.room.spare < 0:
                 apps = {writer.app for writer, amount in written.items() if amount >= least}
-                self._inquire(resource, {app: census.users[app] for app in apps})
+                sent = census.by_writer(earlier, SENT) if resource == BYTES else {}
+                senders = {one.app for one in sent if sent[one] >= least and self._may_end(one)}
+                self._inquire(resource, {app: census.users[app] for app in apps}, senders)
         if BYTES in urgent:
             self._follow_open_files(losses[BYTES], census)
 
@@ -299,10 +306,11 @@ class ReserveEnforcer:
 
     # -- measurements
 
-    def _inquire(self, resource: int, suspected: dict[str, set[int]]) -> None:
-        """Have the files of some apps' users measured, and those of earlier suspects."""
+    def _inquire(self, resource: int, suspected: dict[str, set[int]], senders: set[str]) -> None:
+        """Have some apps' files and databases measured, and those of earlier suspects."""
         inquiry = self._inquiries.setdefault(resource, _Inquiry())
         inquiry.is_due = True
+        inquiry.senders |= senders
         for app, users in suspected.items():
             if not users <= (known := inquiry.users.get(app, frozenset())):
                 inquiry.users[app] = known | users
@@ -319,7 +327,7 @@ class ReserveEnforcer:
                     inquiry.is_due = False
                     for app in inquiry.users if has_freed else ():
                         inquiry.blame.forget_size(app)
-                    if inquiry.users:
+                    if inquiry.users or inquiry.senders:
                         await self._measure(resource, inquiry)
         finally:
             self._measuring_since = None
@@ -336,9 +344,12 @@ class ReserveEnforcer:
             for app, users in inquiry.users.items()
         }
         query = app_sizes.SizeQuery(os.fsencode(self._path), resource == INODES, apps)
-        sizes = await context.runner.call(
-            app_sizes.PROGRAM, query, find_account(None, None), seconds=MEASURE_SECONDS_MAX
-        )
+        sizes: dict[str, app_sizes.AppSize] = {}
+        if apps:
+            sizes = await context.runner.call(
+                app_sizes.PROGRAM, query, find_account(None, None), seconds=MEASURE_SECONDS_MAX
+            )
+        databases = await self._database_sizes(inquiry)
         room, latest = (await self._in_thread(read_rooms))[resource], self._take_census()
         totals = {app: sizes[app].total for app in apps if apps[app].users == inquiry.users[app]}
         measured = Measurement(
@@ -350,16 +361,30 @@ class ReserveEnforcer:
         )
         inquiry.census, inquiry.finished = census, finished
         inquiry.first = {app: size.paths for app, size in sizes.items()} | inquiry.first
-        for writer in filter(self._may_end, inquiry.blame.culprits(measured)):
-            if writer.is_one_off:
-                self._end_one_offs(latest.busiest(writer, earlier, resource, room.least_step))
-                continue
-            grown = diskgrowth.grown_between(
-                inquiry.first.pop(writer.app), sizes[writer.app].paths, notable=1
-            )
-            del inquiry.blame.taken[writer]
-            await context.stops.stop(writer.app, self._path, grown)
-            self._condemned.update(one for one in latest.members if writer_of(one) == writer)
+        stored = Measurement(room, databases, latest.by_writer(earlier, SENT), measured.finished)
+        for blame, found, amount in (
+            (inquiry.blame, measured, resource),
+            (inquiry.database_blame, stored, SENT),
+        ):
+            for writer in filter(self._may_end, blame.culprits(found)):
+                if writer.is_one_off:
+                    self._end_one_offs(latest.busiest(writer, earlier, amount, room.least_step))
+                    continue
+                grown: Sequence[str] = [DATABASE]
+                if found is measured:
+                    first, last = inquiry.first.pop(writer.app), sizes[writer.app].paths
+                    grown = [*diskgrowth.grown_between(first, last, notable=1)]
+                del blame.taken[writer]
+                await context.stops.stop(writer.app, self._path, grown)
+                self._condemned.update(one for one in latest.members if writer_of(one) == writer)
+
+    async def _database_sizes(self, inquiry: _Inquiry) -> dict[str, int]:
+        """Measure the senders' databases, unless a writer of files is waiting for its verdict."""
+        sizes = {}
+        for app in () if self._proven.intersection(self._pauses.groups) else [*inquiry.senders]:
+            if (size := await self._context.database_size(self._path, app)) is not None:
+                sizes[app] = size
+        return sizes
 
     def _end_one_offs(self, consumers: set[MemoryConsumer]) -> None:
         async def kill_later() -> None:

@@ -27,6 +27,8 @@ from ood.problems.sources.core.words import join_names
 from ood.text.sizes import format_size
 
 KIND = "disk_filler"
+DATABASE = "its database"
+"""Stands for a path that has grown."""
 STOPS_FILE = "disk-stops.json"
 REMEMBERED_SECONDS = 86_400.0
 """Time for which a stop makes the next one last longer."""
@@ -111,8 +113,8 @@ class DiskStops:
                 f"ood has stopped {app}, because it was filling the disk {stop.disk}, which other "
                 f"apps need. It starts again {_condition(rooms.get(stop.disk, ()))}."
             )
-            where = stop.grown[0] if stop.grown else stop.disk
-            text = "enlarge the disk, or delete files that the app doesn't need; to list them"
+            where = next((path for path in stop.grown if path != DATABASE), stop.disk)
+            text = "enlarge the disk, or delete data that the app doesn't need; to list files"
             yield Trouble(
                 kind=KIND,
                 subject=app,

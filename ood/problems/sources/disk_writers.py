@@ -23,8 +23,10 @@ BLOCK_UNIT_BYTES = 512
 BYTES_PER_CPU_SECOND, FILES_PER_CPU_SECOND = 3 << 30, 500_000
 """Upper bounds on a process's speed, for what the kernel doesn't count."""
 
-Amounts = tuple[float, float]
-"""Upper bounds on the bytes and the inodes that processes have added."""
+Amounts = tuple[float, float, float]
+"""Upper bounds on the bytes and the inodes that processes have added, and on all their output."""
+SENT = 2
+"""Index of the last, which includes what they have sent to a database."""
 
 
 class OpenFile(NamedTuple):
@@ -51,24 +53,25 @@ class Census:
         self.users: dict[str, set[int]] = defaultdict(set)
         self._amounts: dict[MemoryConsumer, Amounts] = {}
         for consumer, members in self.members.items():
-            size = files = 0.0
+            size = files = sent = 0.0
             for member in members:
                 with suppress(OSError, ValueError):  # it has exited
                     self.users[consumer.app].add(int(processes.status_field(member.pid, "Uid")))
                     counts = processes.io_counters(member.pid)
                     anywhere = counts["wchar"] + counts["syscw"] * BLOCK_BYTES
+                    sent += anywhere
                     size += counts["write_bytes"] if os.major(device) else anywhere
                     if not counts:  # some programs hide them, as the SFTP server does
                         size += member.cpu_seconds * BYTES_PER_CPU_SECOND
                     files += counts["syscr"] + counts["syscw"]
                     files += member.cpu_seconds * FILES_PER_CPU_SECOND
-            self._amounts[consumer] = size, files
+            self._amounts[consumer] = size, files, sent
 
     def since(self, earlier: Census | None, resource: int) -> dict[MemoryConsumer, float]:
         """Return what each consumer has written since an earlier census, or since its start."""
         before = {} if earlier is None else earlier._amounts
         return {
-            consumer: max(amounts[resource] - before.get(consumer, (0, 0))[resource], 0)
+            consumer: max(amounts[resource] - before.get(consumer, (0, 0, 0))[resource], 0)
             for consumer, amounts in self._amounts.items()
         }
 

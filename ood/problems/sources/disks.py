@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
@@ -154,6 +154,7 @@ class DiskProbe(PeriodicProbe):
     """Reports disks that are full, filling up, read-only or hanging, and keeps their reserves.
 
     :param more_locations: returns the data directories of database servers.
+    :param database_size: measures an app's databases on the named servers.
     :param working: whether ood is deploying or backing up, which fills disks for a while.
     """
 
@@ -164,6 +165,7 @@ class DiskProbe(PeriodicProbe):
         store: IStore,
         *,
         more_locations: Callable[[], Iterable[WriteLocation]],
+        database_size: Callable[[str, Container[str]], Awaitable[int | None]],
         cleanup: DiskCleanup,
         runner: Runner,
         working: Callable[[], bool],
@@ -196,6 +198,7 @@ class DiskProbe(PeriodicProbe):
             directories=self._directories_of,
             is_shared=lambda path, app: bool(self._disks[path].volume.apps - {app}),
             free=self._free_now,
+            database_size=lambda path, app: database_size(app, self._disks[path].volume.users),
         )
         self._predicted = set(previous_troubles(problems.unresolved(), KIND, TroubleRelation.NONE))
 

@@ -14,6 +14,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from ood.common.speed import SPEED
 from tests.integration.alerts.watched import fill
 from tests.integration.commands.test_ssh_keys import SshCase
+from tests.integration.databases import test_tables
 from tests.support.http import get
 from tests.support.ood import OOD, RunningOod, wait_until
 
@@ -47,6 +48,13 @@ require('http').createServer((request, response) => {
   response.end(String(process.pid));
   if (request.url === '/cache') fill(50_000, 20, add);
   if (request.url === '/slow') fill(10_000, 1, add);
+  if (request.url === '/rows') {
+    const stdio = ['pipe', 1, 2], url = process.env.DATABASE_URL;
+    const { stdin } = require('child_process').spawn('psql', ['-Xq', url], { stdio });
+    stdin.write('CREATE TABLE log (line text);\\n');
+    const line = require('crypto').randomBytes(50_000).toString('hex');
+    setInterval(() => stdin.write(`INSERT INTO log VALUES ('${line}');\\n`), 40);
+  }
   if (request.url === '/empty') fill(0, 50, add);
   if (request.url === '/once') fill(900 << 20, 1, add);
   if (request.url === '/huge') fill(1 << 20, 1000, (data) => fs.appendFileSync(`${cache}/x`, data));
@@ -163,6 +171,19 @@ class FillingAppTests(ReserveCase):
         self.empty_cache()
         wait_until(lambda: not self.stop_problems(), "ood has left the app to the admin")
         self.assertEqual(self.status()["state"], "stopped")
+
+    def test_app_whose_database_grows_is_stopped(self) -> None:
+        if reason := test_tables.SiteCase.skip:
+            self.skipTest(reason)
+        self.add_keeper()
+        self.service.ood("database", "add", self.filler, "postgres")
+        self.service.ood("restart", self.filler)
+        size = free_bytes(self.disk) - 150 * MB
+        subprocess.run(["fallocate", "-l", str(size), self.disk / "x"], check=True)
+        self.addCleanup((self.disk / "x").unlink)
+        self.fill_until_stopped("/rows")
+        self.assert_no_write_lost()
+        self.assertIn("Recently grown: its database.", self.stop_problems()[0])
 
     def test_app_that_takes_the_inodes_is_stopped(self) -> None:
         self.add_keeper()
