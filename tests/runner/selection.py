@@ -79,18 +79,19 @@ GROUPS = {
         databases.test_clone_servers databases.test_sessions.*ServerTests"""
     ),
     "deployments": Group("""integration.clones integration.deployments deploy.test_reuse
-        deploy.test_releases.MakingTests"""),
+        deploy.test_releases.MakingTests sandbox.test_builds"""),
     "backups": Group(
         """integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site
         compat.test_cloned_site compat.test_clone_move compat.test_tagged_site
-        compat.test_exported_server backups.test_extras.*.test_every_change*"""
+        compat.test_exported_server backups.test_extras.*.test_every_change*
+        backups.test_inplace"""
     ),
     "promises": Group(
         "integration.promises integration.guarded integration.commands.test_random_commands", jobs=3
     ),
     "cluster": Group(
         """integration.cluster integration.raft integration.web.test_cluster
-        cluster.features.test_apps""",
+        cluster.features.test_apps cluster.features.test_placement""",
         jobs=2,
         weight=4,
     ),
@@ -124,9 +125,9 @@ LISTS = {
 
 QUICK = "quick"
 NOT_QUICK = """
-    backups.test_extras backups.test_inplace backups.test_path
+    backups.test_extras backups.test_path backups.test_erasure
     backups.test_backups backups.test_restore cli.test_remote
-    cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_replicated
+    cluster.test_etcd cluster.test_process cluster.test_replicated
     store.test_cluster databases.test_service databases.test_redis sandbox deploy.test_mirrors
     deploy.test_nodes deploy.test_releases
     """
