@@ -38,6 +38,7 @@ from ood.model.logins import Login
 from ood.snapshots.copying.sqlite_program import SqliteRequest
 from ood.snapshots.loss_detection.sqlite_stats_program import TablesRequest
 from ood.system.accounts import SystemUser
+from ood.system.app_sizes import AppFiles, SizeQuery
 from ood.system.diskgrowth import GrowthQuery
 from ood.system.dns.request import AddressQuery
 from ood.system.programs.calling import ProgramCrashError, call_blocking, memory_file
@@ -223,11 +224,13 @@ class OtherUserTests(PrivatePythonCase):
         prune = PruneOrder(
             directory=str(app), key="a", dry_run=True, search_path=os.defpath, **counts
         )
+        sizes = SizeQuery(bytes(app), False, {"a": AppFiles([bytes(app)], frozenset({1}), [])})
         growth = GrowthQuery(mount=bytes(app), counts_inodes=False, since=0, pause_seconds=0)
         return {
             AddressQuery: (AddressQuery(("a.example",), 0.1, f"127.0.0.1:{port}"), b"", "None"),
             FileCheck: (FileCheck([bytes(app / "db")], is_sqlite=True), b"", "intact"),
             GrowthQuery: (growth, b"", "^{}$"),
+            SizeQuery: (sizes, b"", "total=0"),
             list[int]: ([port], b"", r"^\[\]$"),
             tuple[str, int]: ((str(target), 0), b"", r"^\(\["),
             PruneOrder: (prune, b"", "no backups|need restic"),
