@@ -33,6 +33,8 @@ OWN_FILES: Mapping[str, str] = {
     "ood/control/deploying/adoption/target.py": "resolves names, whose owners the plan has checked",
     "ood/detect/variables/paths.py": "resolves names, and reads no file through them",
     "ood/detect/variables/served_use.py": "resolves paths, and reads /proc; opens no file by them",
+    "ood/control/apps/erasure.py": "ood's home; never looks inside an app's directory",
+    "ood/control/exports/*.py": "ood's home, and a copy that only root may enter; follows no link",
     "ood/control/records/builds.py": "ood's home",
     "ood/control/records/columns.py": "the top of an app's directory is root's",
     "ood/control/clones/*.py": "ood's home, and copies that are root's; elsewhere only modes",
