@@ -30,6 +30,7 @@ from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.events.progress import reporting_tasks
 from ood.model.apps.site_port import with_port_entry
 from ood.model.data.snapshots import ReplacementResult
+from ood.model.deployment.inherited_plan import addressed_to
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import DeployOrder, OnStep, Release
 from ood.model.document import Document
@@ -115,6 +116,7 @@ class ReleaseCommands:
     def plan(self, name: str) -> Plan:
         releases = releases_of(self._deps, name)
         plan = next((recorded_plan(release) for release in releases if release.current), Plan())
+        plan = addressed_to(plan, name, self._store.document)
         plan = with_port_entry(plan, self._store.document.app(name).observed_ports)
         objection = self._deps.monitor.overlap_objection(name, self._store.document.app(name))
         return with_overlap_entry(plan, objection)

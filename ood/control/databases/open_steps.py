@@ -14,6 +14,7 @@ from ood.model.access.closed_paths import CLOSED_PATH, closed_path_steps
 from ood.model.access.downloads import download_steps
 from ood.model.data.engines import SQL
 from ood.model.data.tables import has_own_tables
+from ood.model.deployment.inherited_plan import addressed_to
 from ood.model.document import App, Document, to_plain
 from ood.model.logins import Login
 from ood.model.monitoring.findings import ADVICE, Finding
@@ -162,7 +163,8 @@ class OpenSteps:
             releases = self._deps.releases.listed(name, app.deployed)
             if (current := next((each for each in releases if each.current), None)) is None:
                 return []  # it is still being copied to this cluster member
-            lasting = [*filter(_is_lasting, current.plan.findings)]
+            plan = addressed_to(current.plan, name, self._store.document)
+            lasting = [*filter(_is_lasting, plan.findings)]
             if app.stays_in_checkout:  # it was set up by hand, so it lacks nothing else
                 lasting = [each for each in lasting if each.kind == ECOSYSTEM_CHANGED]
             if app.clone_of:  # its first release is a copy of its original's

@@ -111,6 +111,12 @@ class JobTests(ScreenCase):
         (self.source / "vercel.json").write_text(json.dumps({"crons": crons}))
         self.commit("new")
         self.service.ood("update", "tasks")
+        self.service.ood("clone", "tasks", "copy")
+        for command in ("status", "plan"):
+            said = self.service.run(command, "copy").stdout
+            self.assertIn("ood worker add copy mailer", said)
+            self.assertNotIn("add tasks", said)
+        self.service.ood("delete", "copy", "--purge", "--yes")
         self.show("#/apps/tasks")
         steps = self.page.get_by_role("region", name="Steps left")
         for label in ("Add the worker", "Add the cron job"):
