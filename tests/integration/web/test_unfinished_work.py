@@ -293,6 +293,9 @@ class FileTests(WorkCase):
         self.button("Run").click()
         self.button("Stop").wait_for()
         self.assertTrue(self.would_ask())
+        self.page.once("dialog", lambda question: question.accept())
+        self.page.reload()
+        self.page.get_by_text("continued after a reload").wait_for()
         self.button("Stop").click()
         self.assertEqual(self.outcome("Run as site: sleep 600")[0], "interrupted")
 

@@ -21,13 +21,21 @@ const runs = new Map();
 const lines = new Map();
 
 /**
+ * Names the ID of an app's running command in the tab's storage, which outlasts a reload.
+ * @param {string} app
+ */
+const storageKey = (app) => `command ${app}`;
+
+/**
  * @param {string} app
  * @param {Run} run
+ * @param {string} [started] the ID of a command to follow, instead of a new one
  */
-async function execute(app, run) {
+async function execute(app, run, started) {
   try {
     const order = { arguments: ['sh', '-c', `exec 2>&1\n${run.line}`] };
-    const { id } = await request('POST', appPath(app, 'commands'), order);
+    const id = started ?? (await request('POST', appPath(app, 'commands'), order)).id;
+    sessionStorage.setItem(storageKey(app), id);
     run.command = new RunningCommand(app, id);
     run.changed?.();
     const following = run.command.follow((text) => {
@@ -36,11 +44,16 @@ async function execute(app, run) {
         run.output = `… (earlier output is left out)\n${run.output.slice(-OUTPUT_CHARACTERS_MAX)}`;
       run.changed?.();
     });
-    const [{ status, error, hint }] = await Promise.all([following, run.command.send(new Blob())]);
+    const input = started ? undefined : run.command.send(new Blob());
+    const [{ status, error, hint }] = await Promise.all([following, input]);
+    sessionStorage.removeItem(storageKey(app));
     run.outcome = error ? errorText({ message: error, hint }) : `Exit status ${status}`;
     run.tone = error || status ? 'bad' : 'ok';
   } catch (/** @type {any} */ problem) {
-    Object.assign(run, { outcome: errorText(problem), tone: 'bad' });
+    const isGone = started && problem.status === 404;
+    if (isGone) sessionStorage.removeItem(storageKey(app));
+    const outcome = isGone ? 'The last command has ended; History says how.' : errorText(problem);
+    Object.assign(run, { outcome, tone: isGone ? '' : 'bad' });
   }
   run.changed?.();
 }
@@ -63,7 +76,7 @@ export function commandTab(root, app) {
     'command',
     'Command',
     textInput('npm run seed'),
-    "A shell runs it in the app's directory, with its user, variables and sandbox. It gets no input, and stops if you close this browser tab."
+    "A shell runs it in the app's directory, with its user, variables and sandbox. It gets no input, and stops 30 seconds after you close this browser tab."
   );
   const start = h('button.btn.primary', 'Run');
   const stop = button('Stop', () => runs.get(app)?.command?.stop());
@@ -92,6 +105,12 @@ export function commandTab(root, app) {
     needsPage(execute(app, run));
   }
 
+  const started = sessionStorage.getItem(storageKey(app));
+  if (started && !runs.has(app)) {
+    const run = { line: '', output: '… (continued after a reload)\n', outcome: '', tone: '' };
+    runs.set(app, run);
+    needsPage(execute(app, run, started));
+  }
   const earlier = runs.get(app);
   if (earlier) earlier.changed = update;
   line.control.value = lines.get(app) ?? '';
