@@ -88,7 +88,7 @@ class CommandTests(NotesCase):
         self.back_up()
         shell("echo damaged | tee pages/about.md pages/index.db")
 
-        self.assertIn("--path pages", restore("{data}/pages").stderr)
+        self.assertIn("(--path): pages", restore("{data}/pages").stderr)
         partly = restore("pages")
         self.assertEqual(partly.returncode, 3, partly.stderr)
         self.assertRegex(partly.stdout + partly.stderr, "Not restored: .* pages/index.db;")

@@ -39,8 +39,8 @@ class SettingsTests(ScreenCase):
 
     def test_international_domain_is_readable_and_goes_with_its_redirect(self) -> None:
         host = "xn--bcher-kva.example.test"
-        self.api("/apps/shop", "PATCH", {"domains": [host], f"redirects.{host}": "shop.localhost"})
         self.show("#/apps/shop/domains")
+        self.api("/apps/shop", "PATCH", {"domains": [host], f"redirects.{host}": "shop.localhost"})
         self.row("bücher.example.test").get_by_text(f"{host}, redirects to").wait_for()
         self.assertEqual(self.answer(host), 302)
         self.button("Remove bücher.example.test").click()

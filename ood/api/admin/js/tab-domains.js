@@ -95,10 +95,11 @@ function removeDialog(change, { host, name }) {
   });
 }
 
-const hostCell = customCell((/** @type {Domain} */ { name }) => {
-  const link = h('a', { target: '_blank', rel: 'noopener noreferrer' }, hostName(name));
+const hostCell = customCell(() => {
+  const link = h('a', { target: '_blank', rel: 'noopener noreferrer' });
   const remark = h('small');
-  const update = (/** @type {Domain} */ { url, note }) => {
+  const update = (/** @type {Domain} */ { name, url, note }) => {
+    if (link.textContent !== name) link.replaceChildren(h('span', hostName(name)));
     attribute(link, 'href', url);
     text(remark, note);
   };
@@ -118,11 +119,12 @@ const httpsCell = customCell(() => {
 /** @param {ChangeDomains} change */
 const removeCell = (change) =>
   customCell((/** @type {Domain} */ domain) => {
-    const remove = button('Remove', () => removeDialog(change, domain), {
-      class: 'btn danger',
-      'aria-label': `Remove ${domain.name}`,
-    });
-    return [[remove], (/** @type {Domain} */ { isAdded }) => show(remove, isAdded)];
+    const remove = button('Remove', () => removeDialog(change, domain), { class: 'btn danger' });
+    const update = (/** @type {Domain} */ current) => {
+      domain = current;
+      attribute(show(remove, domain.isAdded), 'aria-label', `Remove ${domain.name}`);
+    };
+    return [[remove], update];
   });
 
 /**
