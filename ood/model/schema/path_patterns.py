@@ -1,4 +1,4 @@
-"""Refuses access rules whose paths look like patterns, since paths match literally.
+"""Refuses paths that look like patterns or lists, since paths match literally.
 
 Apps run with such settings, so only new ones are refused.
 """
@@ -9,14 +9,18 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
+from urllib.parse import unquote
 
 from ood.errors import Fault, InvalidError
 from ood.model.document import BY_PATH_KEYS, App, access_rules_in, to_plain
 from ood.model.http.rule_parsers import RULES
 from ood.model.http.urlpath import parse_prefix
+from ood.model.schema.key import APP_KEYS
 from ood.model.values import kinds
+from ood.model.values.arguments import ARGUMENTS
 
-_PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
+_SECOND_PATH = re.compile(r"(?:[,;\s]|%20)/")
+_PATTERN = re.compile(rf"\*|/(?::|\[|\{{)|\$$|\||{_SECOND_PATH.pattern}")
 """Syntax that other servers take for a wildcard, a placeholder, an anchor or a list."""
 _WORD = re.compile(r"[^,\s]+")
 _NO_PATTERN = "{} is not a pattern: paths are matched literally"
@@ -26,10 +30,11 @@ _PATHS = "a file or directory such as /admin, which covers everything below it"
 def check_new_access_rules(app: App, values: Mapping[str, Any]) -> None:
     """Check settings, as they were typed, before ``app`` gets them.
 
-    :raises InvalidError: they add an access rule for a pattern.
+    :raises InvalidError: they add an access rule for a pattern, or several paths as one item.
     """
-    known = {path for _, path in _protected_paths(to_plain(app))}
-    faults = [
+    stored = to_plain(app)
+    known = {path for _, path in _protected_paths(stored)}
+    faults = [*_joined_paths(stored, values)] or [
         Fault(key, _NO_PATTERN.format(path), _PATHS)
         for key, path in _protected_paths(values)
         if _is_pattern(path) and parse_prefix(path) not in known
@@ -42,6 +47,19 @@ def weak_rule_warnings(config: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each pattern that an app's stored settings have from earlier."""
     for path in dict.fromkeys(path for _, path in _protected_paths(config) if _is_pattern(path)):
         yield f"Warning: {_NO_PATTERN.format(path)}. Specify {_PATHS}."
+
+
+def _joined_paths(stored: Mapping[str, Any], values: Mapping[str, Any]) -> Iterator[Fault]:
+    for key, items in values.items():
+        if key in APP_KEYS and APP_KEYS[key].kind is not ARGUMENTS and isinstance(items, list):
+            before = stored.get(key)
+            known = (
+                {unquote(str(item)) for item in before} if isinstance(before, list | tuple) else ()
+            )
+            for item in items:
+                is_joined = isinstance(item, str) and _SECOND_PATH.search(item)
+                if is_joined and unquote(item) not in known:
+                    yield Fault(key, f"{item} is several paths in one item", "one path in each")
 
 
 def _is_pattern(path: str) -> bool:

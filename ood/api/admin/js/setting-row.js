@@ -12,13 +12,16 @@ function alternatives(schema) {
     .filter((item) => item.type !== "null" && !item["x-text-form"]);
 }
 
+/** A comma, unless it is in a pattern such as `*.{js,css}`. */
+const SEPARATOR = /,(?![^{]*\})/;
+
 function isLineList(kind) {
   const item = kind.items?.type;
   return kind.type === "array" && (item === "string" || Array.isArray(item));
 }
 
 /** Return an editor `{ node, get, set }` for a schema; `get` throws if the input is invalid. */
-function editor(schema, units, defaultValue) {
+function editor(schema, units, defaultValue, splitsAtCommas) {
   const [kind, ...others] = alternatives(schema);
   const labels = kind.type === "boolean" ? { true: "yes", false: "no" } : Object.fromEntries((kind.enum ?? []).map((item) => [item, item]));
   if (!others.length && Object.keys(labels).length) {
@@ -31,8 +34,10 @@ function editor(schema, units, defaultValue) {
     const node = h("textarea", { rows: 1, spellcheck: "false", placeholder: "one per line" });
     const fit = () => { node.rows = Math.min(Math.max(node.value.split("\n").length, 1), 8); };
     node.addEventListener("input", fit);
-    const get = () => node.value.split("\n").map((item) => item.trim()).filter(Boolean);
-    return { node, get, set: (value) => { node.value = (value ?? []).join("\n"); fit(); } };
+    let stored = [];
+    const itemsOf = (line) => (splitsAtCommas && !stored.includes(line.trim()) ? line.split(SEPARATOR) : line);
+    const get = () => node.value.split("\n").flatMap(itemsOf).map((item) => item.trim()).filter(Boolean);
+    return { node, get, set: (value) => { stored = value ?? []; node.value = stored.join("\n"); fit(); } };
   }
   if (kind.type === "object" || (kind.type === "array" && !isLineList(kind))) {
     const node = h("textarea", { rows: 2, spellcheck: "false", class: "code" });
@@ -71,7 +76,7 @@ function describeValue(value, units) {
 export function settingRow({ key, schema, defaultValue, layout, basic, changed }) {
   const units = { ms: DURATIONS, bytes: SIZES }[layout.unit];
   const [description, allowed = ""] = basic ? [basic.doc] : [layout.doc, layout.allowed];
-  const made = basic?.make?.() ?? editor(schema, units, defaultValue);
+  const made = basic?.make?.() ?? editor(schema, units, defaultValue, layout.parts === "items");
   const id = newId("setting");
   const control = made.node;
   control.id = id;
