@@ -394,6 +394,9 @@ class IAppData(Interface):
         :param app: the app with the new release; ``before`` has the current one, if any.
         """
 
+    def link_shared(name: str, app: App) -> Awaitable[None]:
+        """Give the data directory of a restored app its links to the paths in ``shared``."""
+
     def share_again(name: str, app: App, before: App) -> Awaitable[None]:
         """Also share the files that the workers of ``before`` wrote after :meth:`share`."""
 

@@ -206,6 +206,10 @@ class AppData(Service):
             lambda: create_data_directory(self._apps / name, find_account(app.user, app.group))
         )
 
+    async def link_shared(self, name: str, app: App) -> None:
+        if app.release is not None and app.is_program and app.shared:
+            await self._do(partial(switch_steps.link_shared_paths, self._apps / name, app))
+
     def written(self, name: str, app: App) -> Deferred[WrittenPaths]:
         if app.release is None:
             return succeed(WrittenPaths())

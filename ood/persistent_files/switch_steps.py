@@ -65,6 +65,26 @@ def adopt_edited_env_files(home: Path, app: App) -> None:
             env_files.adopt_replaced_links(app_files.release(str(app.release), app.directory))
 
 
+def link_shared_paths(home: Path, app: App) -> None:
+    """Give a restored release the shortcuts to paths that were added to ``shared`` after it."""
+    with AppFiles.of(home, app) as app_files:
+        if not app_files.has_release(app.release):
+            return
+        release = app_files.current(app)
+        if not release.has_handover:
+            return
+        shortcuts = release.handover.shortcuts
+        found = {*map(release.key, app_files.found_paths.with_new(()))}
+        keys = outermost_paths((*shortcuts, *(path.rstrip("/") for path in app.shared)))
+        for key in keys:
+            place = release.places(key)[0]
+            is_mixed = key in found and place in release.shipped_directories
+            if release.tree.is_real(place) and not is_mixed and app_files.data.status(key) is None:
+                shortcuts.setdefault(key, place)
+        release.save()
+        parking.update_shortcuts(release)
+
+
 def prepare_build(inventory: Inventory, app: App, following: App, release: Release) -> None:
     """Add an app's env files and its administrator's edits to freshly fetched sources."""
     adopt_edited_env_files(inventory.home, app)

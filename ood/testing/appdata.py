@@ -108,6 +108,9 @@ class MemoryAppData:
         self.shared[str(app.release)] = app.shared
         return succeed(None)
 
+    async def link_shared(self, name: str, app: App) -> None:
+        """Do nothing: there is no data directory."""
+
     async def share_again(self, name: str, app: App, before: App) -> None:
         """Do nothing: workers write nothing here."""
 

@@ -174,6 +174,7 @@ class DataReplacer:
         try:  # the app may have been sandboxed when it was saved and not now, or the reverse
             await self.data.seal(name, parse_app_settings(name, work.after))
             if work.directories:
+                await self.data.link_shared(name, parse_app_settings(name, work.after))
                 await self.releases.repair(name, parse_app_settings(name, work.after))
         except OodError as error:
             notes += (error.message, *error.details, *map(str, error.remedies))
