@@ -21,6 +21,7 @@ _TOKEN = re.compile(
     r"""(?P<value>(?:'[^']*'|"(?:\\.|(?!\$\()[^"`\\])*"|\\.|(?!\$\()[^\s;&|()<>`])*)"""
 )
 """A substitution counts as a command of its own, so that masking never hides one."""
+_CLOSERS = {"$(": ")", "(": ")", "`": "`"}
 _OPTION = re.compile(r"--[a-z-]*(?:[A-Z][a-z]+)*|-[A-Za-z]|-(?!p)[A-Za-z]{2,4}")
 _PASSWORD_OPTION = re.compile(r"-[pPak] |(?:-u|--user) .*:|\S* -p")
 """An option and its value, as for mysql, redis-cli and curl."""
@@ -54,6 +55,8 @@ _NAME_PART = re.compile(
 def secrets_in_command(text: str, *, has_program: bool = True) -> Iterator[Secret]:
     """Yield every word of a command but its programs, options, files and harmless values."""
     program, before = "" if has_program else "unknown", ""
+    outer: list[tuple[str, str]] = []  # closing brackets to come, and the programs they return to
+    closed_at = -1
     for token in filter(lambda token: token[0], _TOKEN.finditer(text)):
         name, word = token["name"], token["value"] or ""
         start = token.start("value")
@@ -62,8 +65,15 @@ def secrets_in_command(text: str, *, has_program: bool = True) -> Iterator[Secre
         is_padding = name and not word.strip("=") and not _is_readable(name)  # of Base64
         if name and (is_padding or "://" in name or _is_label(before, name)):
             name, word, start = "", token[0], token.start()
-        if token["separator"]:
-            program = ""
+        if separator := token["separator"]:
+            if outer and separator == outer[-1][0]:
+                program, closed_at = outer.pop()[1], token.end()
+            else:
+                outer += [(_CLOSERS[separator], program)] if separator in _CLOSERS else []
+                program = ""
+        elif token.start() == closed_at and word:  # the rest of the word around a substitution
+            yield from _in_argument("", token[0], token.start())
+            program = program or word
         elif name:
             yield from _in_argument(name[:-1], word, start)
         elif _is_label(before, word):
