@@ -58,6 +58,12 @@ class ActionLogTests(SynchronousTestCase):
         self.assertEqual(self.lines(), [("Test it", "failed", 1), ("Make a backup", DONE, 1)])
         self.assertEqual(len(self.lines(search="Damaged")), 1)
 
+    def test_lines_are_found_by_kind_behind_newer_ones(self) -> None:
+        self.log.end(self.log.begin("rollback_app", "Go back", ["shop"], ANN), DONE)
+        self.do("Run rollback_app", "shop")
+        found = self.successResultOf(self.log.newest(1, kind="rollback_app"))
+        self.assertEqual([line.text for line in found], ["Go back"])
+
     def test_crash_loop_takes_one_line(self) -> None:
         for _ in range(8):
             self.events.publish("worker", "worker 0 of shop is launching", "shop")

@@ -74,6 +74,8 @@ def with_action_log(log: ActionLog, operation: Operation, handler: Handler) -> H
             response = _plain(getattr(request, "last_line", result))
             ended = _outcome(template, response)
             action = msgspec.structs.replace(action, target=template.target(body, response))
+            for app, target in template.rollbacks(response).items():
+                log.add_rollback(action, app, target)
         except OodError as error:
             ended = _outcome(template, _plain(error_body(error)))
             raise

@@ -91,6 +91,7 @@ class ActionTemplate:
     :ivar loads_data: whether errors may quote data, which read-only users must not see.
     :ivar app_key: the body's key with the app that the line belongs to, instead of the path's.
     :ivar target: derives a rollback's target from the unchecked body and the response so far.
+    :ivar rollbacks: derives the rollbacks that were part of the action, by app, from its response.
     """
 
     text: str = ""
@@ -101,6 +102,7 @@ class ActionTemplate:
     target: Callable[[outcomes.Response, outcomes.Response], RollbackTarget | None] = (
         outcomes.no_target
     )
+    rollbacks: Callable[[outcomes.Response], dict[str, RollbackTarget]] = lambda _response: {}
 
 
 @dataclass(frozen=True)

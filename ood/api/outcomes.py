@@ -68,6 +68,16 @@ def rollback_target(body: Response, response: Response) -> RollbackTarget:
     )
 
 
+def restored_releases(response: Response) -> dict[str, RollbackTarget]:
+    """Return the target of each app whose release a backup's restore has changed."""
+    restored = response.get("result", {})
+    return {
+        app: RollbackTarget(release=release, backup=restored["times"].get(name, restored["time"]))
+        for name, result in restored.get("results", {}).items()
+        for app, release in result["releases"].items()
+    }
+
+
 def of_snapshot(response: Response) -> Outcome:
     """Return a snapshot's outcome for the history of actions, with its name or omissions."""
     if lacking := _describe_gaps(response.get("gaps", ())):

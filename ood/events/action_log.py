@@ -34,6 +34,7 @@ from ood.model.monitoring.actions import (
     INTERRUPTED,
     OOD,
     PARTIAL,
+    ROLLBACK,
     RUNNING,
     Action,
     Actor,
@@ -64,6 +65,7 @@ AND id <= (SELECT id FROM actions WHERE own = :own ORDER BY id DESC LIMIT 1 OFFS
 """
 READ = """
 SELECT action FROM actions WHERE instr(apps, :app) AND instr(words, :search)
+AND :kind IN ('', json_extract(CAST(action AS TEXT), '$.kind'))
 ORDER BY id DESC LIMIT :limit
 """
 
@@ -183,6 +185,11 @@ class ActionLog(Service):
 
         self.confirm(app, end)
 
+    def add_rollback(self, restore: Action, app: str, target: RollbackTarget) -> None:
+        """Add the line of an app that a running restore has given another release."""
+        line = self._new(ROLLBACK, f"Roll back {app} to the release in a backup", [app], restore.by)
+        self._put(replace(line, time=restore.time, ended=line.time, target=target))
+
     def discard(self, action: Action) -> None:
         """Remove an action that did nothing."""
         del self._running[action.id]
@@ -205,7 +212,9 @@ class ActionLog(Service):
         """
 
         def work(database: sqlite3.Connection) -> None:
-            lines = _read({"app": _apps([rename.old]), "search": "", "limit": -1}, database)
+            lines = _read(
+                {"app": _apps([rename.old]), "search": "", "kind": "", "limit": -1}, database
+            )
             _write(
                 {old.id: replace(old, apps=rename.apply_all(old.apps)) for old in lines}, database
             )
@@ -292,17 +301,20 @@ class ActionLog(Service):
     # -- reading
 
     @deferred
-    async def newest(self, limit: int, app: str = "", search: str = "") -> list[Action]:
+    async def newest(
+        self, limit: int, app: str = "", search: str = "", kind: str = ""
+    ) -> list[Action]:
         """Return the last lines, newest first.
 
         :param app: only those that concern this app.
         :param search: only those with this text, in any case.
+        :param kind: only those of this kind.
         :raises UnavailableError: the file can't be read.
         """
         self._save_soon()
         app, search = _apps([app]) if app else "", search.casefold()
         unsaved, running = dict(self._unsaved), {*self._running}
-        query = {"app": app, "search": search, "limit": limit + len(unsaved)}
+        query = {"app": app, "search": search, "kind": kind, "limit": limit + len(unsaved)}
         saved = await self._file.read(partial(_read, query))
         merged = {**{action.id: action for action in saved}, **unsaved}
         found = [
@@ -311,6 +323,7 @@ class ActionLog(Service):
             else action
             for action in merged.values()
             if action is not None and app in _apps(action.apps) and search in _words(action)
+            if kind in {"", action.kind}
         ]
         return sorted(found, key=lambda action: -action.id)[:limit]
 

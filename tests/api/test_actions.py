@@ -48,6 +48,14 @@ class OutcomeTests(SynchronousTestCase):
     def lines(self, name: str, answer: object, body: bytes = b"") -> list[tuple[str, str]]:
         return [(action.outcome, action.detail) for action in self.actions(name, answer, body)]
 
+    def test_restore_adds_a_rollback_for_each_app_whose_release_it_changes(self) -> None:
+        results = {"shop": ReplacementResult(releases={"shop": "r1"}), "blog": ReplacementResult()}
+        result = RestoreResult(time="2026-01-01T00:00:00Z", sites=(*results,), results=results)
+        rollback, restore = self.actions("restore_backup", {"result": result})
+        self.assertEqual((rollback.kind, rollback.apps), ("rollback_app", ("shop",)))
+        self.assertEqual(rollback.target, RollbackTarget(release="r1", backup=result.time))
+        self.assertEqual(rollback.time, restore.time)
+
     def test_rollback_records_its_target_and_end(self) -> None:
         for answer, body, target in (
             ({"release": "r1"}, b"{}", RollbackTarget(release="r1")),
@@ -114,6 +122,9 @@ class OutcomeTests(SynchronousTestCase):
             (("npm", "run", "seed"), "npm run seed"),
             (("node", "reset.js", "--password", "a b"), "node reset.js --password '***'"),
             (("sh", "-c", "exec 2>&1\nKEY=hunter2 npm run seed"), "KEY=*** npm run seed"),
+            (("sh", "-c", "echo a$((1+1))SECRET"), "echo ***$((1+1))***"),
+            (("sh", "-c", "echo $(date) hunter `id` hunter; ls"), "echo $(date) *** `id` ***; ls"),
+            (("sh", "-c", "KEY=$(date)hunter npm start"), "KEY=$(date)*** npm start"),
             (("sh", "-c", "cat <<END\nhunter\nEND"), "cat <<END …"),
         ):
             self.assertEqual(command_line(arguments), shown)

@@ -162,7 +162,12 @@ class BackupHandlers(BackupOperationGroup):
         errors=(404, 409, 507),
         place=RunsOn.DATA_OR_ANY,
         apps=_replaced_apps,
-        action=ActionTemplate("Restore {apps} from a backup", outcomes.of_restore, loads_data=True),
+        action=ActionTemplate(
+            "Restore {apps} from a backup",
+            outcomes.of_restore,
+            loads_data=True,
+            rollbacks=outcomes.restored_releases,
+        ),
     )
     async def restore_backup(self, request: WebRequest) -> object:
         """Restore apps, after taking a snapshot of their current data; continues if the client

@@ -116,6 +116,7 @@ ACTIONS_QUERY = (
     ),
     QueryParameter("app", ANY_TEXT, "Only lines about this app, which may have been deleted.", ""),
     QueryParameter("search", ANY_TEXT, "Only lines that contain this text, in any case.", ""),
+    QueryParameter("kind", ANY_TEXT, "Only lines of this kind, such as rollback_app.", ""),
 )
 
 _KINDS = (*KINDS, STATUS_EVENT)

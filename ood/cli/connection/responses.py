@@ -185,6 +185,7 @@ if TYPE_CHECKING:
         notes: list[str]
         gaps: list[DataGap]
         setAside: NotRequired[str]
+        releases: NotRequired[dict[str, str]]
 
     class DataGap(TypedDict):
         app: str
@@ -619,6 +620,7 @@ if TYPE_CHECKING:
     class RollbackTarget(TypedDict):
         release: str
         snapshot: str
+        backup: str
 
     class Log(TypedDict):
         lines: list[LogLine]

@@ -22,7 +22,7 @@ from ood.events.action_log import ACTIONS_KEPT, ITSELF, ActionLog, outcome_of
 from ood.model.access.changes import opened_access_warnings
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.logins import Login
-from ood.model.monitoring.actions import DONE, RollbackTarget
+from ood.model.monitoring.actions import DONE, ROLLBACK, RollbackTarget
 from ood.snapshots.loss_detection.detector import READ_SECONDS_MAX
 
 OUTAGES = frozenset({"crash", "database", "errors", "upstream"})
@@ -195,7 +195,7 @@ class AutoRollback:
     async def _roll_back(self, switch: Switch, cause: str, notes: list[str]) -> RollbackResult:
         text = f"Roll back {switch.name} automatically"
         target = RollbackTarget(release=switch.previous[next(iter(switch.changed), switch.name)])
-        action = self._actions.begin("rollback_app", text, switch.changed, ITSELF, target)
+        action = self._actions.begin(ROLLBACK, text, switch.changed, ITSELF, target)
         done: list[str] = []
         try:
             for name in switch.changed:

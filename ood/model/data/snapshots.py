@@ -44,6 +44,7 @@ class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     :ivar notes: what the user has to know or do, as sentences.
     :ivar gaps: what the app didn't get; the replacement is complete only without any.
     :ivar set_aside: the directory with a restored path's previous version, if that is below ``~``.
+    :ivar releases: the new release of each app that had another; ``cwd`` for its own directory.
     """
 
     copy: str = ""
@@ -51,6 +52,7 @@ class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     notes: tuple[str, ...] = ()
     gaps: tuple[DataGap, ...] = ()
     set_aside: str = ""
+    releases: dict[str, str] = {}
 
 
 class AdaptationRemark(str):

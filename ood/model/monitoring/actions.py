@@ -9,6 +9,8 @@ import msgspec
 OUTCOMES = ("running", "done", "partial", "failed", "interrupted")
 RUNNING, DONE, PARTIAL, FAILED, INTERRUPTED = OUTCOMES
 PAGE, COMMAND, API, PUSH, OOD, SSH = CHANNELS = ("page", "command", "api", "push", "ood", "ssh")
+ROLLBACK = "rollback_app"
+"""The kind of each action that returns an app to a release."""
 ACTOR_HEADER = "Ood-Actor"
 """Names the sender of a request that a cluster member passes on; it grants nothing."""
 APPLY_HEADER = "Ood-Apply"
@@ -37,10 +39,12 @@ class RollbackTarget(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar release: a release, or ``cwd`` for the app's own directory; empty if unknown.
     :ivar snapshot: empty if the data stays as it is.
+    :ivar backup: the time of the backup that the release comes from, if any; RFC 3339 in UTC.
     """
 
     release: str = ""
     snapshot: str = ""
+    backup: str = ""
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -29,6 +29,7 @@ from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
 from ood.events.consent import require_consent
 from ood.model.data.env_references import is_within
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
+from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.deployment.side_effects import asked_by_rollback, find_losses, holdings_of
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
@@ -584,13 +585,21 @@ class RestoreTransaction:
         )
         gaps = tuple(gap for target in self._targets for gap in self._gaps(target))
         snapshots = [Path(t.work.copy) for t in self._targets if t.work is not None and t.work.copy]
+        releases = {
+            target.name: target.plan.app.release or OWN_DIRECTORY
+            for target in self._targets
+            if target.plan and target.before and not is_new_here(target.before)
+            if target.plan.app.release != target.before.release
+        }
         if not snapshots:
-            return ReplacementResult(notes=notes, gaps=gaps)
+            return ReplacementResult(notes=notes, gaps=gaps, releases=releases)
         name = self._occasion.apps[0] if len(self._targets) > 1 else self._targets[0].name
         undo = str(rollback_command(name, snapshots[0].name)) + (
             " --overwrite" if self.neighbours else ""
         )
-        return ReplacementResult(copy=snapshots[0].name, undo=undo, notes=notes, gaps=gaps)
+        return ReplacementResult(
+            copy=snapshots[0].name, undo=undo, notes=notes, gaps=gaps, releases=releases
+        )
 
     def _gaps(self, target: RestoreTarget) -> list[DataGap]:
         """Return all that an app didn't get: what wasn't saved, and what wasn't put back."""

@@ -72,13 +72,17 @@ function describeRollback({ rollback }, origin, rows) {
   };
 }
 
-/** @type {(target: { release: string, snapshot: string }, origin: Row | undefined, rows: Row[]) => any} */
-function targetOf({ release, snapshot }, origin, rows) {
+/** @type {(target: { release: string, snapshot: string, backup: string }, origin: Row | undefined, rows: Row[]) => any} */
+function targetOf({ release, snapshot, backup }, origin, rows) {
   const restored = rows.find((row) => row.snapshot?.name === snapshot)?.snapshot;
   if (snapshot && (restored?.partial || !release))
     return { kind: 'Restore to', title: restored ? dateTime(restored.time) : 'a snapshot' };
   const title = release === OWN_DIRECTORY ? "the app's own directory" : 'an earlier release';
-  const kind = snapshot ? 'Rollback with data to' : 'Rollback to';
+  const kind = backup
+    ? 'Restore from a backup to'
+    : snapshot
+      ? 'Rollback with data to'
+      : 'Rollback to';
   return { kind, title, ...(origin && versionOf(origin)) };
 }
 
@@ -107,6 +111,7 @@ function describe(row, rows) {
       Started: [...started, took && `, took ${took}`].join(''),
       Release: name && name !== OWN_DIRECTORY && name + expiry,
       'Restored snapshot': rollback?.target?.snapshot,
+      'Restored backup': rollback?.target?.backup && dateTime(rollback.target.backup),
     },
   };
 }

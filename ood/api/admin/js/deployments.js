@@ -24,20 +24,17 @@ const styled = new Promise((resolve) => { document.head.append(h("link", { rel: 
 const withoutSettledQuestions = (builds) => builds.filter(({ state }, at) => state !== "question" || at === 0);
 
 const sourcesOf = (app) => [...["builds", "releases", "copies"].map((list) => appPath(app, list)),
-  ...["Roll back", "Restore the snapshot"].map((search) => `/actions?${new URLSearchParams({ app, search, limit: ROLLBACKS_MAX })}`)];
+  `/actions?${new URLSearchParams({ app, kind: "rollback_app", limit: ROLLBACKS_MAX })}`];
 
-/** A line of the history may match both searches, and has the target of only its first app. */
-function rollbacksOf(app, history) {
-  const found = new Map(history.flatMap((response) => response.actions ?? []).map((action) => [action.id, action]));
-  return [...found.values()].filter(({ kind }) => kind === "rollback_app").map((action) => (action.apps[0] === app ? action : { ...action, target: null }));
-}
+/** A line of the history has the target of only its first app. */
+const rollbacksOf = (app, history) => history.map((action) => (action.apps[0] === app ? action : { ...action, target: null }));
 
 export async function deploymentList(name, ...tools) {
   let lines = [], others = [], timer = 0, lastLoad = 0;
   async function load() {
     lastLoad += 1;
     const id = lastLoad;
-    const [{ builds = [] }, { releases }, { copies = [] }, ...history] = await Promise.all(sourcesOf(name).map((path) =>
+    const [{ builds = [] }, { releases }, { copies = [] }, { actions: history = [] }] = await Promise.all(sourcesOf(name).map((path) =>
       request("GET", path).catch((problem) => {
         // In a cluster, the releases are known even while the machine with the data is down.
         if (id === lastLoad) showLoadError(problem);

@@ -162,7 +162,8 @@ class ClusterHandlers(MonitoringHandlers):
 
     async def actions(self, query: Mapping[str, Any]) -> list[Action]:
         found = {self._others.me: await super().actions(query)}
-        for machine, report in (await self._others.ask(f"/actions?{urlencode(query)}")).items():
+        given = urlencode({name: value for name, value in query.items() if value})
+        for machine, report in (await self._others.ask(f"/actions?{given}")).items():
             found[machine] = msgspec.convert(report["actions"], list[Action])
         actions = [
             msgspec.structs.replace(action, machine=machine)
