@@ -3,7 +3,7 @@
 import { request } from './api.js';
 import { chart } from './charts.js';
 import { h, saveFile } from './dom.js';
-import { bytes, day, duration, ms, whole } from './format.js';
+import { bytes, dateTime, duration, ms, whole } from './format.js';
 import { button, empty, grid, heading } from './ui.js';
 
 /**
@@ -12,6 +12,8 @@ import { button, empty, grid, heading } from './ui.js';
  */
 
 const MEGABYTE = 2 ** 20;
+const SERVED =
+  'Served is the share of time in which an app was available. Time stopped or in maintenance is left out.';
 const MONTH_NAME = new Intl.DateTimeFormat('en', {
   month: 'long',
   year: 'numeric',
@@ -33,7 +35,7 @@ const FIGURES = [
 ];
 
 /** @param {AppUsage} usage */
-const nameOf = ({ app, deleted }) => (deleted ? `${app} (deleted ${day(deleted)})` : app);
+const nameOf = ({ app, deleted }) => (deleted ? `${app} (deleted ${dateTime(deleted)})` : app);
 
 /**
  * Returns a day's figure for some apps: the sum, or the lowest share of time served.
@@ -48,22 +50,27 @@ function figureOn(apps, key, date) {
 }
 
 /**
- * Returns a chart of each figure, from the month's first day to the last one with records.
+ * Returns a chart of each figure, from the first day with records to the last. A single day fills
+ * the width. Averages of memory have no sum, because the apps may have run at different times.
  * @param {string} month
  * @param {AppUsage[]} apps
  */
 function dailyCharts(month, apps) {
-  const last = Math.max(1, ...apps.map(({ days }) => Number(days.at(-1)?.day.slice(-2) ?? 1)));
-  const ago = (/** @type {number} */ age) => `${month}-${String(last - age).padStart(2, '0')}`;
+  const recorded = apps.flatMap(({ days }) => days.map(({ day }) => Number(day.slice(-2))));
+  const last = Math.max(1, ...recorded);
+  const first = Math.min(last, ...recorded);
+  const ago = (/** @type {number} */ age) =>
+    `${month}-${String(Math.max(last - age, first)).padStart(2, '0')}`;
   const range = {
-    samples: Math.max(last, 2),
-    from: ago(last - 1),
+    samples: Math.max(last - first + 1, 2),
+    from: ago(last - first),
     to: ago(0),
-    ago: (/** @type {number} */ age) => ago(Math.min(age, last - 1)),
+    ago,
     time: (/** @type {number} */ age) => Date.parse(ago(age)),
     description: 'this month',
   };
-  return FIGURES.map(([label, key, format, minimum, unit]) => {
+  const figures = FIGURES.filter(([, key]) => key !== 'memoryBytes' || apps.length === 1);
+  return figures.map(([label, key, format, minimum, unit]) => {
     const title = key === 'servedPercent' && apps.length > 1 ? 'Served (lowest)' : label;
     const one = chart(title, [['', 'one']], format, minimum, unit);
     one.update(range, (/** @type {number} */ age) => figureOn(apps, key, ago(age)));
@@ -97,7 +104,7 @@ function table(apps) {
   const keyOf = (/** @type {AppUsage} */ { app, deleted }) => `${app} ${deleted}`;
   const rows = grid('Usage', '', [['App', 'name', nameOf], ...columns], keyOf);
   rows.update(apps);
-  return rows.node;
+  return [rows.node, h('p.summary', SERVED)];
 }
 
 /**
@@ -119,7 +126,7 @@ export async function usageView(root, chosen) {
   root.append(
     heading('Usage', picker, apps.length > 0 && download),
     ...(notes.length ? [h('p.summary', notes.join(' '))] : []),
-    ...(apps.length ? [table(apps), ...byDay(month, apps)] : [empty('No usage in this month.')])
+    ...(apps.length ? [...table(apps), ...byDay(month, apps)] : [empty('No usage in this month.')])
   );
   return { title: 'Usage' };
 }
