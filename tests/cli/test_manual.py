@@ -64,8 +64,12 @@ class ManualTests(CliCase):
     def test_command_name_shows_the_help_of_the_command(self) -> None:
         """A command name shows the command's help, which refers to the related page."""
         for command, topic in PAGES.items():
-            self.assertTrue(self.ood("help", command).out.endswith(f"\nMore: ood help {topic}\n"))
+            self.assertIn(f"\nMore: ood help {topic}\n", self.ood("help", command).out)
             self.assertTrue(self.ood("help", topic).out.startswith("# "), topic)
+
+    def test_command_leads_to_the_page_that_its_name_hides(self) -> None:
+        for name in ("releases", "snapshots", "takeover"):
+            self.assertTrue(self.ood("help", name).out.endswith(f" ood help reference/{name}\n"))
 
     def test_unknown_topics_and_outside_files_are_rejected(self) -> None:
         """Unknown topics are rejected, and files outside the manual can't be shown."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from shlex import quote
 
 import click
 from click.shell_completion import get_completion_class
@@ -65,6 +66,8 @@ def help_command(_: Invocation, command: tuple[str, ...]) -> None:
             raise click.UsageError(f"{about.command_path} has no commands of its own", about)
         about = click.Context(group.find(about, name), info_name=name, parent=about)
     click.echo(about.get_help())
+    if page:
+        click.echo(f"The page of this name: ood help {quote(f'{page.parent.name}/{topic}')}")
 
 
 @command("completion", 'eval "$(ood completion bash)"')
