@@ -27,6 +27,7 @@ COMMANDS = {
     "releases": "ood releases APP",
     "snapshots": "ood snapshots APP",
     "plan": "ood plan APP --current",
+    "report": "ood report APP",
     "certificates": "ood cert list",
     "certificate": "ood cert show TARGET",
     "backups": "ood backup list",
@@ -184,7 +185,7 @@ def sequence(*parts: Steps) -> Steps:
 
 
 AppView: TypeAlias = Literal[
-    "why", "traffic", "profile", "log", "status", "audit", "releases", "snapshots", "plan"
+    "why", "traffic", "profile", "log", "status", "audit", "releases", "snapshots", "plan", "report"
 ]
 ServerView: TypeAlias = Literal["status", "certificates", "backups", "cluster", "mail"]
 

@@ -273,9 +273,9 @@ def _app_faults(name: str, app: App) -> list[Fault]:
             problem = "is relative, but the app has no directory"
             faults.append(Fault(f"apps.{name}.directories.{path}", problem, "an absolute path"))
     if app.basic_auth_paths and not app.basic_auth:
-        problem = "protects nothing: basicAuth has no users"
-        allowed = f"with a user (ood password {quote(name)} USER), or unset"
-        faults.append(Fault(f"apps.{name}.basicAuthPaths", problem, allowed))
+        login = f"keep or add one (ood password {quote(name)} USER)"
+        problem = f"protects nothing without a login; {login}, or empty the paths"
+        faults.append(Fault(f"apps.{name}.basicAuthPaths", problem))
     for path, rule in app.rules.items():
         unknown = sorted({*(rule.basic_auth or ())} - {*app.basic_auth})
         if unknown:

@@ -95,7 +95,7 @@ def see_why(app: str) -> Remedy:
 
 
 def report_remedy(app: str) -> Remedy:
-    return Remedy("send the app's developer a report", f"ood report {quote(app)}")
+    return Remedy("send the app's developer a report", actions.show("report", app))
 
 
 def is_pointer(remedy: Remedy) -> bool:

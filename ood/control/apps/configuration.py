@@ -390,9 +390,8 @@ def _port_warnings(name: str | None, before: Document, after: Document) -> Itera
     app = after.app(name)
     if app.serves_http and app.env_port not in (before.app(name).env_port, app.port):
         yield (
-            f"PORT opens no port for visitors: they still reach {name} at its domains. It only "
-            f"tells ood which of the app's servers gets them. Its own port is the setting port, "
-            f"now {app.port}."
+            f"PORT opens no port for visitors: they still reach {name} at its domains. If the "
+            "app listens on that port, ood passes their requests on to it."
         )
 
 

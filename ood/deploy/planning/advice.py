@@ -13,7 +13,7 @@ from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError, Remedy
 from ood.model.apps.requirements import PACKAGES_KEY
 from ood.model.deployment.command_line import deployment_command
-from ood.model.plan import PlanEntry
+from ood.model.plan import YOUR_SETTING, PlanEntry
 from ood.model.remedies import INIT, REPEAT_INIT, setting_remedy
 from ood.system.requirements import configured_names, unmet_requirement
 
@@ -79,6 +79,7 @@ def explain_command_origin(step: PlanEntry) -> Iterator[None]:
     try:
         yield
     except ReleaseError as error:
-        origin = f"the {step.kind} command from {step.evidence}"
-        error.with_details(f"this was {origin}; the setting {step.setting} replaces it")
+        is_own = step.evidence.startswith(YOUR_SETTING)
+        origin = f"the {step.kind} command from {'your settings' if is_own else step.evidence}"
+        error.with_details(f"this was {origin}; you can set another (--set {step.setting} COMMAND)")
         raise

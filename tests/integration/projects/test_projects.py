@@ -180,7 +180,7 @@ class CommandTests(SynchronousTestCase):
         write_sources(self.site, {"package.json": {"scripts": {"build": "false"}}})
         failed = self.service.run("init", "a.example", str(self.site))
         self.assertIn('command from package.json, "build"', failed.stderr)
-        self.assertIn("the setting buildCommand replaces it", failed.stderr)
+        self.assertIn("(--set buildCommand COMMAND)", failed.stderr)
         self.ood(f"init a.example {self.site} -s buildCommand none")
 
     def test_commands_need_no_package_file_and_find_installed_programs(self) -> None:

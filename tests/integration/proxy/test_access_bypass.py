@@ -376,7 +376,7 @@ class OwnerTests(WaysTestCase):
         place = ("--static", str(source), "--port", str(*free_ports(1)))
         self.service.ood("init", "admin.shop.example", *place)
         for settings, problem in (
-            ({}, "basicAuth has no users"),
+            ({}, "protects nothing without a login"),
             ({**users, "domains": ["admin.shop.example"]}, "belongs to the app"),
         ):
             (source / "ood.json").write_text(json.dumps(settings))

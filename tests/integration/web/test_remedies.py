@@ -26,6 +26,7 @@ ASK = "Ask an administrator."
 RESTART, UNCONFINE = actions.restart("blog"), actions.configure("blog", {"confine": "false"})
 OFFERS: dict[Steps, tuple[str, str, str]] = {
     actions.show("log", "blog"): ("See the log", "See the log", "See the log"),
+    actions.show("report", "blog"): ("Download report",) * 3,
     RESTART: ("Restart blog", "Restart blog", ASK),
     actions.rollback("blog"): ("Roll back blog", "Roll back blog", ASK),
     actions.deploy("blog", ref="v*"): ("Deploy blog", "Deploy blog", ASK),

@@ -8,6 +8,7 @@ import shutil
 from twisted.trial.unittest import SkipTest
 
 from ood import actions
+from ood.model.remedies import report_remedy
 from tests.integration.web.test_remedies import SHOW_ERROR, as_sent
 from tests.integration.web.test_team import NEEDS_ROOT, TeamCase
 from tests.support.http import get
@@ -36,6 +37,49 @@ class SettingsTests(ScreenCase):
         answers = [self.answer("shop.localhost", path) for path in ("/", "/admin")]
         self.assertEqual(answers, [200, 401])
         self.assertIn("only /admin needs a password", self.service.ood("status", "shop"))
+
+    def test_paths_are_split_at_commas_and_need_a_login(self) -> None:
+        self.addCleanup(
+            self.api, "/apps/shop", "PATCH", {"basicAuth": None, "basicAuthPaths": None}
+        )
+        self.show("#/apps/shop/settings")
+        self.page.get_by_label("Paths that need the password").fill("/admin, /shop")
+        self.button("Save").click()
+        fault = self.page.locator(".setting .error:visible")
+        self.assertEqual(
+            fault.inner_text(),
+            "protects nothing without a login; keep or add one, or empty the paths",
+        )
+        self.button("Add a login").click()
+        self.page.get_by_label("Name", exact=True).fill("ann")
+        self.page.get_by_label("Password", exact=True).fill("correct horse")
+        self.button("Save").click()
+        self.page.get_by_text("Only /admin, /shop need a password").wait_for()
+        answers = [self.answer("shop.localhost", path) for path in ("/", "/admin", "/shop")]
+        self.assertEqual(answers, [200, 401, 401])
+
+    def test_report_is_downloaded_from_a_remedy(self) -> None:
+        self.show("#/apps/shop")
+        self.page.evaluate(SHOW_ERROR, as_sent("send it", report_remedy("shop").steps))
+        with self.page.expect_download() as download:
+            self.button("Download report").click()
+        self.assertEqual(download.value.suggested_filename, "shop-report.html")
+
+    def test_usage_of_one_day_fills_its_charts_and_memory_has_no_total(self) -> None:
+        keys = ("requests", "bytesSent", "cpuSeconds", "memoryBytes", "diskBytes", "servedPercent")
+        figures = dict.fromkeys(keys, 5)
+        days = [{**figures, "day": "2026-01-10"}]
+        apps = [{**figures, "app": name, "deleted": None, "days": days} for name in ("a", "b")]
+        usage = {"month": "2026-01", "months": [], "notes": [], "apps": apps, "csv": ""}
+        self.page.route("**/usage?*", lambda route: route.fulfill(json=usage))
+        self.show("#/usage")
+        self.page.get_by_text("Served is the share of time").wait_for()
+        line = self.page.locator(".chart .line").first.get_attribute("d")
+        self.assertRegex(line or "", r"^M0\.0 .*L300\.0 ")
+        memory = self.page.get_by_role("heading", name="Average memory")
+        self.assertEqual(memory.count(), 0)
+        self.page.get_by_label("App", exact=True).select_option(label="a")
+        memory.wait_for()
 
     def test_international_domain_is_readable_and_goes_with_its_redirect(self) -> None:
         host = "xn--bcher-kva.example.test"
@@ -201,6 +245,30 @@ class JobTests(ScreenCase):
         self.submit("Restore")
         self.said("with its earlier data")
         self.assertEqual(note.read_text(), "newer")
+
+    def test_restore_of_an_older_release_is_listed_and_keeps_links_and_set_aside_files(
+        self,
+    ) -> None:
+        if not shutil.which("restic"):
+            raise SkipTest("there is no restic")
+        ood, data = self.service.ood, self.service.home / "apps/wiki/data"
+        self.add_app("wiki")
+        ood("run", "wiki", "--", "sh", "-c", "mkdir uploads; echo a > uploads/a.txt")
+        ood("backup")
+        self.commit("new")
+        ood("update", "wiki")
+        ood("run", "wiki", "--", "sh", "-c", "echo new > uploads/new.txt")
+        ood("restore", "wiki", "--path", "uploads", "--yes")
+        ood("restore", "wiki", "--yes")
+        self.assertTrue((data / "uploads").is_symlink())
+        self.assertEqual([path.name for path in (data / "uploads").iterdir()], ["a.txt"])
+        snapshots = self.service.home / "copies/wiki"
+        wait_until(lambda: [*snapshots.glob("*/data/.set-aside/**/new.txt")], "it is in a snapshot")
+        self.show("#/apps/wiki/releases")
+        self.expand("Restore from a backup to Say old")
+        self.fact("Restored backup").wait_for()
+        ood("deploy", "wiki")
+        self.assertEqual((data / "uploads/a.txt").read_text(), "a\n")
 
     def test_clone_can_be_left_stopped(self) -> None:
         self.add_app("wiki")

@@ -143,6 +143,10 @@ const FOR_ALL = {
   audit: link('See vulnerabilities', 'releases'),
   releases: link('See its deployments', 'releases'),
   snapshots: link('See its deployments', 'releases'),
+  report: ({ app }) => ({
+    label: 'Download report',
+    open: () => lazy('./download-report.js', 'downloadReport')(app),
+  }),
 };
 
 /** @type {Offers} */

@@ -15,8 +15,8 @@ const SUGGESTION = new RegExp(
   'gm'
 );
 
-/** An option in parentheses, after words that say the same. A test holds messages to these forms. */
-const ASIDE = / \((?:[a-z ]+ )?--[a-z][^()]*\)/g;
+/** How to type what the words before it say. A test holds messages to these forms. */
+const ASIDE = / \((?:(?:[a-z ]+ )?--[a-z]|ood password )[^()]*\)/g;
 /** The end of a remedy, or all of it, that only the command line can follow. */
 const SHELL_ONLY = /(?:^|; |, or )(?:(?!; |, or ).)*\b(?:add|omit|use|with) --[a-z].*/;
 

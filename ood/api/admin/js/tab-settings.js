@@ -168,7 +168,8 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
   function explain(problem, failed) {
     const clash = entries.find((item) => item.clashes);
     if (problem?.faults?.length) {
-      const rest = showFaults(entries.filter((item) => !item.clashes), problem.faults);
+      const faults = problem.faults.map((fault) => ({ ...fault, key: fault.key.replace(`apps.${app}.`, "") }));
+      const rest = showFaults(entries.filter((item) => !item.clashes), faults);
       text(summary, rest.join("; ") || `${count(problem.faults.length, "invalid value")}: see the marked settings`);
     } else if (clash) {
       text(summary, "Not saved: a setting was changed elsewhere. Choose which value to keep.");
