@@ -219,13 +219,15 @@ class AppSaver:
         workers = self.workers(name) if aside is None else ()
         # Older releases link to their package manager, which a restore downloads again.
         managers = f"{cache_directory(str(self.apps), name, account.uid)}/managers"
+        # After a restore, a replaced release's links lead through the new data to the new release.
+        roots = (managers, str(self.apps / name / "releases")) if aside else (managers,)
         shared = [str(earlier.tree(tree)) for tree in TREES] if earlier else []
 
         def work(paths: Mapping[str, str]) -> list[SkippedFilesError]:
             for directory in reversed((target.path, *target.path.parents[:2])):
                 directory.mkdir(parents=True, exist_ok=True, mode=0o700)
             target.path.chmod(0o700)
-            reader = ReadAccess(account.identity, frozenset({account.uid}), (managers,), workers)
+            reader = ReadAccess(account.identity, frozenset({account.uid}), roots, workers)
             with parking.lock_parked_files(self.apps / name), ExitStack() as stack:
                 trees = _open_trees(stack, name, inventory, paths, reader, aside=aside or {})
                 job = SaveTreesJob(
