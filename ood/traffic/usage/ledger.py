@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta, tzinfo
+from functools import lru_cache
 from typing import Final, Literal
 
 import msgspec
@@ -85,6 +85,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     since: float | None = None
 
 
+@lru_cache(maxsize=1)  # a sample asks the same for each app
 def day_of(moment: float, zone: tzinfo | None) -> str:
     return datetime.fromtimestamp(moment, zone).date().isoformat()
 
@@ -100,12 +101,15 @@ def month_span(month: str, zone: tzinfo | None) -> tuple[float, float]:
     return midnight(first, zone), midnight((first + timedelta(31)).replace(day=1), zone)
 
 
-def split_by_day(begin: float, end: float, zone: tzinfo | None) -> Iterator[tuple[str, float]]:
-    """Yield each day of a period, with its seconds in that period."""
+@lru_cache(maxsize=1)  # as for day_of
+def split_by_day(begin: float, end: float, zone: tzinfo | None) -> tuple[tuple[str, float], ...]:
+    """Return each day of a period, with its seconds in that period."""
+    parts = []
     while begin < end:
         day = datetime.fromtimestamp(begin, zone).date()
         until = min(midnight(day + timedelta(1), zone), end)
         if until <= begin:  # the end of summer time has repeated the day's last hour
             until = min(midnight(day + timedelta(2), zone), end)
-        yield day.isoformat(), until - begin
+        parts.append((day.isoformat(), until - begin))
         begin = until
+    return tuple(parts)
