@@ -21,6 +21,7 @@ from ood.common.clock import Condition, PeriodicCall, wall_time
 from ood.common.sqlitefile import SqliteFile
 from ood.errors import OodError, UnavailableError
 from ood.model.apps.former_names import Rename
+from ood.traffic.history import APPS_A_TURN
 from ood.traffic.traffic import AppRequestStats, Traffic
 from ood.traffic.usage import ledgerfile
 from ood.traffic.usage.book import SAVE_SECONDS, Availability, UsageBook
@@ -149,7 +150,8 @@ class UsageRecorder(BackgroundService):
 
     async def _sample(self) -> None:
         await self._load()
-        await collect_in_slices(self._clock, map(self._look_at, [*self._book.current.values()]))
+        looks = map(self._look_at, [*self._book.current.values()])
+        await collect_in_slices(self._clock, looks, APPS_A_TURN)
         self._add_time()
 
     def _look_at(self, account: Account) -> None:
