@@ -145,8 +145,14 @@ class UsageRecorder(BackgroundService):
             if not self._is_loaded:
                 stored = await run_shielded(self._file.read(ledgerfile.open_accounts))
                 self._book.resume(stored, self.now())
+                await collect_in_slices(self._clock, map(self._open_early, [*self.apps]))
                 self._is_loaded, self._sampled_at = True, self._clock.seconds()
                 self._follow_apps()
+
+    def _open_early(self, name: str) -> None:
+        """Take the first start's work off :meth:`_follow_apps`, which has to be one step."""
+        if name not in self._book.current and name in self.apps and not self._sources.rename():
+            self._book.open(name, self.now())
 
     async def _sample(self) -> None:
         await self._load()
