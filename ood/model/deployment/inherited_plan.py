@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
+from ood.actions import THEN
 from ood.errors import Remedy
 from ood.model.document import Document
 from ood.model.plan import Plan
@@ -44,4 +46,10 @@ def _renamed(remedy: Remedy, names: Mapping[str, str]) -> Remedy:
             dataclasses.replace(one, app=names.get(one.app, one.app)) for one in remedy.actions
         )
         return remedy.with_steps(tuple(actions))
-    return remedy.with_steps(" ".join(names.get(word, word) for word in remedy.command.split(" ")))
+    # Only the first such word after the verb is the app: a directory may have the same name.
+    app = re.compile(rf"(\bood \S+ (?:\S+ )*?)({'|'.join(map(re.escape, names))})(?!\S)")
+    commands = (
+        app.sub(lambda found: found[1] + names[found[2]], command, count=1)
+        for command in remedy.command.split(THEN)
+    )
+    return remedy.with_steps(THEN.join(commands))
