@@ -20,7 +20,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import NamedTuple
 
-SERIES = "1.1"
+SERIES = "1.2"
 """Raised by hand, to mark a notable release."""
 STAMP = "ood/VERSION"
 GIT_SECONDS_MAX = 60

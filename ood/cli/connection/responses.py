@@ -43,9 +43,9 @@ if TYPE_CHECKING:
         upstreams: list[UpstreamStatus]
         maintenance: bool
         private: bool
-        access: NotRequired[str]
-        hasAccessLog: NotRequired[bool]
-        unicodeHosts: NotRequired[dict[str, str]]
+        access: str
+        hasAccessLog: bool
+        unicodeHosts: dict[str, str]
         recipe: str
         job: JobStatus | None
         tasks: list[TaskStatus]
@@ -157,7 +157,7 @@ if TYPE_CHECKING:
         newer: str
         newerRef: str
         command: str
-        actions: NotRequired[list[RemedyAction]]
+        actions: list[RemedyAction]
         checked: str
         error: str
         nextUpdate: str
@@ -184,8 +184,8 @@ if TYPE_CHECKING:
         undo: str
         notes: list[str]
         gaps: list[DataGap]
-        setAside: NotRequired[str]
-        releases: NotRequired[dict[str, str]]
+        setAside: str
+        releases: dict[str, str]
 
     class DataGap(TypedDict):
         app: str
@@ -196,7 +196,7 @@ if TYPE_CHECKING:
     class Remedy(TypedDict):
         text: str
         command: str
-        actions: NotRequired[list[RemedyAction]]
+        actions: list[RemedyAction]
 
     class SecurityFinding(TypedDict):
         kind: str
@@ -204,7 +204,7 @@ if TYPE_CHECKING:
         since: str
         cause: str
         command: str
-        actions: NotRequired[list[RemedyAction]]
+        actions: list[RemedyAction]
         urgent: bool
 
     class Problem(TypedDict):
@@ -318,7 +318,7 @@ if TYPE_CHECKING:
         processLimit: int | None
         installEnv: list[str]
         extraPackages: list[str]
-        formerHosts: NotRequired[list[str]]
+        formerHosts: list[str]
         installCommand: str | None
         buildCommand: str | None
         releaseCommand: str | None
@@ -378,10 +378,10 @@ if TYPE_CHECKING:
         basicAuthPreflights: bool
         basicAuthHeader: bool
         directPort: bool
-        closedPaths: NotRequired[dict[str, str] | None]
-        openPaths: NotRequired[dict[str, str]]
-        hiddenFiles: NotRequired[list[str]]
-        publicFiles: NotRequired[list[str]]
+        closedPaths: dict[str, str] | None
+        openPaths: dict[str, str]
+        hiddenFiles: list[str]
+        publicFiles: list[str]
         cronJobs: dict[str, AppCronJob]
         backgroundWorkers: dict[str, str]
         runTasks: bool
@@ -610,8 +610,8 @@ if TYPE_CHECKING:
         detail: str
         times: int
         machine: str
-        ended: NotRequired[str]
-        target: NotRequired[RollbackTarget | None]
+        ended: str
+        target: RollbackTarget | None
 
     class Actor(TypedDict):
         via: str
@@ -707,7 +707,7 @@ if TYPE_CHECKING:
         advice: str
         command: str
         remedies: list[Remedy]
-        hasKnownCause: NotRequired[bool]
+        hasKnownCause: bool
         machine: str
 
     class DiagnosisEvidence(TypedDict):
@@ -801,7 +801,7 @@ if TYPE_CHECKING:
         hasLosses: bool
         origin: str
         drift: list[str]
-        doubt: NotRequired[str]
+        doubt: str
 
     class Plan(TypedDict):
         entries: list[PlanEntry]
@@ -975,8 +975,8 @@ if TYPE_CHECKING:
         intervalMs: int
         intervalReason: str
         durationMs: int
-        directories: NotRequired[list[str]]
-        exclusions: NotRequired[list[str]]
+        directories: list[str]
+        exclusions: list[str]
 
     class LastBackup(TypedDict):
         backup: AppBackup | None
@@ -1127,7 +1127,7 @@ if TYPE_CHECKING:
         mailFrom: str | None
         errorPages: dict[str, str]
         trustedProxies: list[str]
-        realIpHeader: NotRequired[str]
+        realIpHeader: str
         trustedProxiesOnly: bool
         tunnelDomains: list[str]
         proxyProtocol: list[str]
@@ -1142,7 +1142,7 @@ if TYPE_CHECKING:
         acmeDnsOptions: dict[str, str]
         acmeDnsHook: list[str]
         acmeProfile: str | None
-        acmeKeyType: NotRequired[str]
+        acmeKeyType: str
         acmePreferredChain: str | None
         acmeEabKid: str | None
         acmeEabKeyFile: str | None
@@ -1400,7 +1400,7 @@ if TYPE_CHECKING:
         host: str
         port: int
         obstacles: list[str]
-        remedies: NotRequired[list[Remedy]]
+        remedies: list[Remedy]
 
     class StartedCommand(TypedDict):
         id: str
@@ -1487,7 +1487,7 @@ if TYPE_CHECKING:
         down: dict[str, str]
         causes: dict[str, str]
         unsafe: list[str]
-        losses: NotRequired[dict[str, str]]
+        losses: dict[str, str]
         packages: list[list[str]]
 
     class CertificateList(TypedDict):
@@ -1700,8 +1700,8 @@ if TYPE_CHECKING:
         notes: list[str]
         httpPort: int
         httpsPort: int
-        id: NotRequired[str]
-        phase: NotRequired[str]
+        id: str
+        phase: str
 
     class MemberMoveResult(TypedDict):
         machine: str
