@@ -158,10 +158,9 @@ class TogetherTests(SynchronousTestCase):
         self.service.ood("deploy", "site")
         self.service.ood("start", "site")
         before = self.serving()
-        text = SERVER.replace(
-            "let bytes", "setImmediate(() => { throw new Error('oh') }); let bytes"
-        )
-        (self.site / "server.js").write_text(text)
+        # Not on the home page: that death would race with the end of the worker's verification.
+        crash = "if (request.url !== '/') setImmediate(() => { throw new Error('oh') });"
+        (self.site / "server.js").write_text(SERVER.replace("let bytes", f"{crash} let bytes"))
         load = Load(self.service.http_port, self.short, self.short)
         load.start()
         try:
