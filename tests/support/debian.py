@@ -28,7 +28,7 @@ from tests.support.ood import wait_until
 CACHE = ROOT / ".venv-test"
 PACKAGES = "systemd,systemd-sysv,dbus,ca-certificates,sudo,curl,iproute2"
 SOURCES = """ood ood_launcher.py twisted docs requirements scripts
-    setup.cfg setup.py pyproject.toml README.md LICENSE"""
+    setup.cfg setup.py pyproject.toml README.md CHANGELOG.md LICENSE"""
 COMMAND_SECONDS_MAX = 1800
 """Only a hung command takes this long."""
 LANDLOCK_CALLS = "landlock_create_ruleset landlock_add_rule landlock_restrict_self"
