@@ -18,8 +18,8 @@ from ood.control.settings.provenance import (
 from ood.errors import InvalidError
 from ood.model.access.effective import access_at
 from ood.model.document import App, Document, to_plain
-from ood.model.schema import changed_app
-from ood.model.schema.path_patterns import check_new_access_rules, weak_rule_warnings
+from ood.model.schema import changed_app, check_app
+from ood.model.schema.path_patterns import check_new_access_rules
 from ood.model.schema.rule_edits import with_whole_rules
 from tests.control.test_provenance import release
 from tests.model.test_tightening import CLIENTS, HASH, admitted, deployed, lists, networks
@@ -162,8 +162,11 @@ class PatternTests(SynchronousTestCase):
         check_new_access_rules(App(allow_read=("/srv/a, /srv/b",)), values)
         check_new_access_rules(App(), {"args": ["-c", "ls /srv"], "shared": ["Doe, Jane.txt"]})
 
-    def test_stored_item_with_two_paths_gets_a_warning(self) -> None:
-        self.assertEqual(len([*weak_rule_warnings({"basicAuthPaths": ["/admin,%20/shop"]})]), 1)
+    def test_stored_item_with_two_paths_protects_both(self) -> None:
+        stored = {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/admin,%20/shop"]}
+        app = check_app("shop", {"cwd": "/srv", "port": 3001, **stored})
+        protected = [path for path in ("/", "/admin/a", "/shop") if access_at(app, path).users]
+        self.assertEqual(protected, ["/admin/a", "/shop"])
 
     def test_only_a_new_pattern_is_refused(self) -> None:
         for path in ("/*.pdf", "/users/:id", "/report*", "/admin, /shop", "/admin /shop"):

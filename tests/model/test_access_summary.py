@@ -28,6 +28,10 @@ class SummaryTests(SynchronousTestCase):
             ({"basicAuthPaths": "/a", "rules./a/b": off}, "only /a (except /a/b) needs a password"),
             ({"rules./": off, "rules./a": "basicAuth=ann"}, "only /a needs a password"),
             ({"rules./": off}, "open to everybody"),
+            (
+                {"basicAuthPaths": "/*.pdf"},
+                "only /*.pdf needs a password; the rules for /*.pdf match only that exact spelling",
+            ),
         ):
             self.assertEqual(said({**USERS, **settings}), text)
 
@@ -36,6 +40,10 @@ class SummaryTests(SynchronousTestCase):
             ({"rateLimit": "5"}, "open to everybody"),
             ({"private": True}, "visitors need the private link"),
             ({"deny": OFFICE}, "every path blocks some addresses"),
+            (
+                {"deny": "192.0.2.1", "rules./a": "allow=192.0.2.0/24"},
+                "only /a admits only some addresses; every path blocks some addresses",
+            ),
             ({"rules./a": "deny=all"}, "only /a is closed"),
             (
                 {**USERS, "rules./a": f"allow={OFFICE}"},

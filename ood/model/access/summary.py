@@ -13,7 +13,8 @@ from ood.model.access.effective import (
     is_within,
     networks_of,
 )
-from ood.model.document import HIDING_KEYS, App
+from ood.model.document import BY_PATH_KEYS, HIDING_KEYS, App
+from ood.model.schema.path_patterns import is_pattern
 from ood.model.values.networks import EVERYBODY
 
 NAMED_MAX = 5
@@ -46,10 +47,16 @@ def _clauses(app: App) -> Iterator[str]:
     found = {path: access_at(app, path) for path in sorted(access_rule_paths(app))}
     for demand in _ORDER:
         applies = {path: demand in demands(access) for path, access in found.items()}
+        if demand is _BLOCKING:  # a path that admits only some is no exception to that
+            limited = {path for path in found if path and _LIMITED in demands(found[path])}
+            applies = {path: value for path, value in applies.items() if path not in limited}
         if any(applies.values()):
             yield _clause(applies, *demand)
     if others := sorted({key for key, _ in found[""].opaque} & {*HIDING_KEYS}):
         yield f"restricted by {named(others)}"
+    paths = {path for key in BY_PATH_KEYS for path in app.access_rules.get(key, ())}
+    if patterns := sorted(filter(is_pattern, paths)):
+        yield f"the rules for {named(patterns)} match only that exact spelling"
 
 
 def _demands(access: PathAccess) -> set[tuple[str, str]]:

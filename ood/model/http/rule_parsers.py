@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -350,6 +351,17 @@ USERS = object_of(
 )
 USER_NAMES = kinds.list_of(kinds.TEXT.parse, "user names")
 PATHS = kinds.list_of(lambda value: parse_prefix(kinds.TEXT.parse(value)), "paths such as /admin")
+BEFORE_NEXT_PATH = re.compile(r"(?:[,;\s]|%20)+(?=/)")
+
+
+def _protected_paths(value: Any) -> tuple[str, ...]:
+    """Parse paths, and add those that an item lists: "/admin, /shop" must protect both."""
+    items = PATHS.parse(value)
+    listed = (parse_prefix(path) for item in items for path in BEFORE_NEXT_PATH.split(item))
+    return tuple(dict.fromkeys((*items, *listed)))
+
+
+PROTECTED_PATHS = replace(PATHS, parse=_protected_paths)
 CRAWLERS = kinds.list_of(
     kinds.TEXT.parse, "crawlers' names such as GPTBot, or ai", separator=r"\s*,\s*"
 )

@@ -13,14 +13,13 @@ from urllib.parse import unquote
 
 from ood.errors import Fault, InvalidError
 from ood.model.document import BY_PATH_KEYS, App, access_rules_in, to_plain
-from ood.model.http.rule_parsers import RULES
+from ood.model.http.rule_parsers import BEFORE_NEXT_PATH, RULES
 from ood.model.http.urlpath import parse_prefix
 from ood.model.schema.key import APP_KEYS
 from ood.model.values import kinds
 from ood.model.values.arguments import ARGUMENTS
 
-_SECOND_PATH = re.compile(r"(?:[,;\s]|%20)/")
-_PATTERN = re.compile(rf"\*|/(?::|\[|\{{)|\$$|\||{_SECOND_PATH.pattern}")
+_PATTERN = re.compile(rf"\*|/(?::|\[|\{{)|\$$|\||{BEFORE_NEXT_PATH.pattern}")
 """Syntax that other servers take for a wildcard, a placeholder, an anchor or a list."""
 _WORD = re.compile(r"[^,\s]+")
 _NO_PATTERN = "{} is not a pattern: paths are matched literally"
@@ -37,7 +36,7 @@ def check_new_access_rules(app: App, values: Mapping[str, Any]) -> None:
     faults = [*_joined_paths(stored, values)] or [
         Fault(key, _NO_PATTERN.format(path), _PATHS)
         for key, path in _protected_paths(values)
-        if _is_pattern(path) and parse_prefix(path) not in known
+        if is_pattern(path) and parse_prefix(path) not in known
     ]
     if faults:
         raise InvalidError(faults)
@@ -45,7 +44,7 @@ def check_new_access_rules(app: App, values: Mapping[str, Any]) -> None:
 
 def weak_rule_warnings(config: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each pattern that an app's stored settings have from earlier."""
-    for path in dict.fromkeys(path for _, path in _protected_paths(config) if _is_pattern(path)):
+    for path in dict.fromkeys(path for _, path in _protected_paths(config) if is_pattern(path)):
         yield f"Warning: {_NO_PATTERN.format(path)}. Specify {_PATHS}."
 
 
@@ -57,12 +56,12 @@ def _joined_paths(stored: Mapping[str, Any], values: Mapping[str, Any]) -> Itera
                 {unquote(str(item)) for item in before} if isinstance(before, list | tuple) else ()
             )
             for item in items:
-                is_joined = isinstance(item, str) and _SECOND_PATH.search(item)
+                is_joined = isinstance(item, str) and BEFORE_NEXT_PATH.search(item)
                 if is_joined and unquote(item) not in known:
                     yield Fault(key, f"{item} is several paths in one item", "one path in each")
 
 
-def _is_pattern(path: str) -> bool:
+def is_pattern(path: str) -> bool:
     return _PATTERN.search(path.removesuffix("/*")) is not None
 
 

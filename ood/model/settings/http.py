@@ -459,7 +459,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
     basic_auth_paths: Annotated[
         tuple[str, ...],
         Key(
-            rule_parsers.PATHS,
+            rule_parsers.PROTECTED_PATHS,
             "Path prefixes that basicAuth protects; by default the whole app.",
             holds=Holds.NAMES,
             types=HTTP_TYPES,
