@@ -182,7 +182,7 @@ class LoadTests(SiteDataCase):
         self.machine.make(release=None, env={"A": "1"}, port=3005)
         with with_nothing_to_lose():  # it lacks the backup's access rule
             (note,) = self.done(self.machine.sites.load("shop", self.saved, spent=True)).notes
-        self.assertIn("different values for deny, env.KEY;", note)
+        self.assertIn("different values for deny, env.KEY (", note)
         self.assertNotIn("secret", note)
 
     def test_restored_database_gets_its_variables_back_unless_others_lead_to_it(self) -> None:

@@ -1847,6 +1847,7 @@ if TYPE_CHECKING:
         commit: NotRequired[Commit]
         tasks: NotRequired[list[TaskProgress]]
         final: NotRequired[bool]
+        migrating: NotRequired[bool]
 
     class PlanChanges(TypedDict):
         entries: list[PlanEntry]

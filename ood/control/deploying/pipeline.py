@@ -140,6 +140,8 @@ class Pipeline:
         self, draft: IReleaseDraft, stage: str, risk: DataRisk
     ) -> AsyncIterator[None]:
         async with self._target.migrating(stage, risk) as watch:
+            if risk is DataRisk.MIGRATION:
+                self._progress.mark_migrating()
             yield
         if watch.losses:
             draft.record_losses()

@@ -55,6 +55,7 @@ class DeploymentProgress:
         self._step = ""
         self._commit: Commit | None = None
         self._is_final = False
+        self._is_migrating = False
 
     def for_component(self, name: str) -> DeploymentProgress:
         """Return a progress reporter for another app, whose steps appear here under its name."""
@@ -97,6 +98,10 @@ class DeploymentProgress:
         """Report the commit with the next message."""
         self._commit = commit
 
+    def mark_migrating(self) -> None:
+        """Say in all further messages that cancelling would leave changed data."""
+        self._is_migrating = True
+
     def mark_final(self) -> None:
         """Say in all further messages that the deployment can no longer be cancelled."""
         self._is_final = True
@@ -130,6 +135,7 @@ class DeploymentProgress:
                 plan=plan,
                 commit=commit,
                 final=self._is_final or msgspec.UNSET,
+                migrating=self._is_migrating or msgspec.UNSET,
                 command=remedy.command or msgspec.UNSET,
                 actions=remedy.actions or msgspec.UNSET,
             )

@@ -207,6 +207,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar commit: what was just checked out; usually absent.
     :ivar tasks: the long tasks in progress, oldest first; if absent, the last list still holds.
     :ivar final: true if the step can't be cancelled; otherwise absent.
+    :ivar migrating: true once a migration has begun, which cancelling won't undo; otherwise absent.
     """
 
     step: str
@@ -219,6 +220,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     commit: Commit | msgspec.UnsetType = msgspec.UNSET
     tasks: tuple[TaskProgress, ...] | msgspec.UnsetType = msgspec.UNSET
     final: bool | msgspec.UnsetType = msgspec.UNSET
+    migrating: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 OnStep = Callable[[Step], None]

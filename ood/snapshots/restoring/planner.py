@@ -514,7 +514,7 @@ def unprotected_data(
     return [loss._replace(text=f"unlike in the backup, {loss.text}") for loss in losses]
 
 
-def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
+def unrestored_settings(app: App, saved: SavedAppDirectory) -> Iterator[str]:
     """Yield a note that lists the backup's settings which differ from the app's own.
 
     It shows no values, because some are secret.
@@ -527,8 +527,7 @@ def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterat
     if keys:
         yield (
             "the app keeps its current settings, but the backup has different values for "
-            f"{', '.join(keys)}; to extract the backup's config.json (add --at for an earlier "
-            f"backup): ood restore {quote(name)} --files DIRECTORY"
+            f"{', '.join(keys)} (extract it with --files DIRECTORY to see them)"
         )
 
 

@@ -310,7 +310,7 @@ class RestoreTransaction:
                 plan = replace(plan, app=self._without_rotated_secrets(target, plan.app))
             if target.spent and not is_new_here(before):
                 require_consent(unprotected_data(name, plan.app, saved, deps.planner.releases))
-                target.notes += unrestored_settings(name, plan.app, saved)
+                target.notes += unrestored_settings(plan.app, saved)
         if before is not None and not (is_new_here(before) or before.clone_of):
             asked = asked_by_rollback(is_undo=(plan.app.release or "") > (before.release or ""))
             has, gets = holdings_of(before), holdings_of(plan.app)

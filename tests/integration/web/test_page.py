@@ -314,6 +314,7 @@ class WebPageTests(
         undo = self.page.get_by_role("row").filter(has_text="Rollback with data to Say second")
         undo.get_by_role("button", expanded=False).click()
         undo.get_by_role("button", name="Restore the snapshot").click()
+        self.dialog().get_by_text("Its code changes too, to release").wait_for()
         self.button("Restore", self.dialog()).click()
         wait_until(lambda: self.ask("/") == "first", "the rollback is undone")
         self.button("Run from its own directory").click()

@@ -155,6 +155,21 @@ class CancelTests(WorkCase):
         (self.service.home / "apps/blog/data/go").touch()
         self.assertEqual(switching.wait(60), 0)
 
+    def test_cancel_asks_before_it_interrupts_a_migration(self) -> None:
+        source = self.project("blog")
+        self.service.ood("init", "blog", str(source))
+        self.service.ood("start", "blog")
+        self.service.ood("config", "-a", "blog", "-s", "releaseCommand", "expr 600 + 71; sleep 600")
+        migrating = self.deploy_elsewhere("blog", write_app(source, "next"))
+        job = self.page.get_by_role("region", name="Deployment", exact=True)
+        job.locator("pre", has_text="671").wait_for(state="attached")
+        self.button("Cancel", job).click()
+        self.button("Let it finish").click()
+        self.assertIsNone(migrating.poll())
+        self.button("Cancel", job).click()
+        self.button("Cancel the deployment").click()
+        self.assertNotEqual(migrating.wait(60), 0)
+
 
 class FormTests(WorkCase):
     def test_reload_asks_only_while_a_setting_is_unsaved(self) -> None:

@@ -35,6 +35,7 @@ export function applyMessages(job, values) {
       if (value.elapsedMs) Object.assign(job, { elapsed: value.elapsedMs, heard: performance.now() });
       if (value.step && job.steps.at(-1)?.step !== value.step) job.steps.push({ step: value.step, at: value.elapsedMs, isFinal: value.final });
       job.tasks = value.tasks ?? job.tasks;
+      job.isMigrating ||= value.migrating;
       if (value.line) job.lines.push(value.line);
     }
   }
@@ -108,6 +109,16 @@ export async function dismiss(app) {
     if (last) await request("DELETE", path(app, last.name));
   });
 }
+
+const confirmCancel = (app, id) => dialog({
+  title: "Cancel during a migration?", ok: "Cancel the deployment", cancel: "Let it finish", tone: "danger",
+  body: h("p", "The migration isn't undone, and may stay half applied."),
+  submit: async () => {
+    const job = jobs.get(app);
+    if (job?.id !== id || job.ended || job.steps.at(-1)?.isFinal) throw new Error("It is too late to cancel.");
+    await dismiss(app);
+  },
+});
 
 /** A build's record doesn't know whether the app works, so its best state is "built". */
 const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"] };
@@ -187,6 +198,7 @@ export function jobView(app, { isAboveList = false } = {}) {
   const time = h("span.summary");
   const body = jobBody();
   const cancel = button("Cancel", async () => {
+    if (jobs.get(app).isMigrating) return void confirmCancel(app, jobs.get(app).id);
     cancel.disabled = true;
     await dismiss(app);
     cancel.disabled = false;

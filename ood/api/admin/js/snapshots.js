@@ -7,6 +7,7 @@ import { h } from "./dom.js";
 import { tryAction } from "./failures.js";
 import { bytes, dateTime } from "./format.js";
 import { button, toast } from "./ui.js";
+import { releaseText } from "./verdict.js";
 
 export const REPLACING = "Newer data is replaced, but ood keeps a snapshot of it. Visitors wait during the switch.";
 export const occasion = ({ kind, reason }) => (kind === "manual" ? "taken manually" : `before ${reason || "an update or a restore"}`);
@@ -26,12 +27,20 @@ function content(name, snapshot) {
   return [snapshot.apps.includes(name) && (snapshot.release ? `release ${snapshot.release}` : "its own directory"), ...parts].filter(Boolean).join(", ");
 }
 
-export const confirmRestore = (name, snapshot) => dialog({
+/** Names the version that a restore switches to, unless that is the current one. */
+async function codeChange(name, { apps, release, partial }) {
+  if (partial || !apps.includes(name)) return "";
+  const { releases } = await request("GET", appPath(name, "releases"));
+  if ((releases.find(({ current }) => current)?.name ?? "") === (release || "")) return "";
+  return `Its code changes too, to ${release ? releaseText(releases.find((each) => each.name === release) ?? { name: release }) : "its own directory"}.`;
+}
+
+export const confirmRestore = (name, snapshot) => tryAction("Restoring", async () => void dialog({
   title: "Restore this snapshot?", ok: "Restore", tone: "danger",
   body: h("div", h("p", `${name} goes back to ${dateTime(snapshot.time)}, ${occasion(snapshot)}. ${REPLACING}`),
-    cautions(snapshot).map((caution) => h("p", caution))),
+    [await codeChange(name, snapshot), ...cautions(snapshot)].filter(Boolean).map((caution) => h("p", caution))),
   submit: async () => void actions.restoreSnapshot(name, snapshot),
-});
+}), { app: name });
 
 const confirmRemoval = (name, snapshot, reload) => dialog({
   title: "Remove this snapshot permanently?", ok: "Remove", tone: "danger",
