@@ -19,7 +19,7 @@ source_digest() {
         echo "$packaged"
         "$python" -VV
         digest_files ood ood_launcher.py twisted docs requirements scripts/build scripts/lib.sh setup.* \
-            pyproject.toml scripts/debian scripts/*.py README.md LICENSE
+            pyproject.toml scripts/debian scripts/*.py README.md CHANGELOG.md LICENSE
     } | sha256sum
 }
 
