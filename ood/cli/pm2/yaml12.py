@@ -32,7 +32,7 @@ _BASES = {"0b": 2, "0o": 8, "0x": 16}
 class _Loader(yaml.SafeLoader):
     """Resolves plain scalars as in YAML 1.2; PyYAML implements 1.1."""
 
-    yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}
+    yaml_implicit_resolvers: dict[str | None, list[tuple[str, re.Pattern[str]]]] = {}
 
 
 def _whole(loader: _Loader, node: yaml.ScalarNode) -> int:

@@ -195,7 +195,7 @@ def _show_findings(
 def _without_pointer(finding: responses.Problem) -> responses.Problem:
     others = (each for each in remedies_in(finding) if not each.command.startswith("ood why"))
     remedies: list[responses.Remedy] = [
-        {"text": remedy.text, "command": remedy.command} for remedy in others
+        {"text": remedy.text, "command": remedy.command, "actions": []} for remedy in others
     ]
     return {**finding, "command": "", "remedies": remedies}
 
