@@ -23,8 +23,14 @@ def problems(host: Host, words: str) -> list[Any]:
 
 def remedies(host: Host, words: str) -> list[str]:
     """Wait for a problem; return the command of each remedy, or else its text."""
-    wait_until(lambda: problems(host, words), f"{host.name} says: {words}", PATIENCE_SECONDS)
-    (problem,) = problems(host, words)
+    found: list[Any] = []
+
+    def is_listed() -> bool:
+        found.extend(problems(host, words))
+        return bool(found)
+
+    wait_until(is_listed, f"{host.name} says: {words}", PATIENCE_SECONDS)
+    (problem,) = found
     return [remedy["command"] or remedy["text"] for remedy in problem["remedies"]]
 
 
@@ -98,6 +104,8 @@ def lose_quorum(scenario: Scenario, *, leaves_first: bool = False) -> None:
 def take_back_old_leader(scenario: Scenario) -> None:
     survivor, old = scenario.leader, scenario.standby
     old.boot()
+    remedies(old, "is passive")
+    old.wait_for("! pidof etcd")  # ood has restarted as a passive member
     (readmit,) = remedies(old, "is passive")
     assert old.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "the old copy was started"
     assert "already recovered" in old.run("ood cluster recover --yes", 1)
