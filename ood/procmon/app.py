@@ -509,12 +509,23 @@ class NodeApp(BaseApp):
             self._set_gate(worker)
         self._keep_spare()
 
+    def _has_outdated_worker(self) -> bool:
+        """Whether a proxy process may still give a request to a worker with outdated data."""
+        return any(
+            endpoint.backend.accepting or endpoint.backend.givers
+            for worker in self.workers
+            if worker.files.is_outdated
+            for endpoint in worker.endpoints.all
+        )
+
     def _set_gate(self, worker: Worker) -> None:
         """Hold a worker's first rewrite while it has siblings; kill it if that undoes theirs."""
         report, is_ending = worker.files, worker.state in {"stopping", "stopped"}
         has_siblings = self.wanted > 1 and not (self.settings.overlap or self.task or is_ending)
         is_undecided = has_siblings and not report.use.has_reached_gate
-        report.set_gate(closed=is_undecided or report.is_outdated)
+        # Once the chosen worker has answered, its client's next request must reach no outdated one.
+        is_early = report.use.has_reached_gate and not is_ending and self._has_outdated_worker()
+        report.set_gate(closed=is_undecided or is_early or report.is_outdated)
         if report.is_outdated and report.use.has_reached_gate and not is_ending:
             killing = worker.tree.end(Signals.SIGKILL, self.context.clock.seconds(), lambda: True)
             self.context.background.run(f"killing a worker of {self.name}", killing)
