@@ -275,8 +275,10 @@ class PostgresTests(DataCase):
         self.assertEqual(command, f"ood restart {holder}")
 
     def test_app_that_holds_the_locks_is_restarted(self) -> None:
-        lock = "(global.db ??= await connect()).query(`select pg_advisory_lock(${++tips})`)"
-        holder = self.serve_beside(lock)
+        # It also takes the locks that another session frees later, or the shortage would end.
+        again = "global.again ??= setInterval(() => routes['/leak']().catch(() => {}), 200)"
+        lock = "query(`select pg_advisory_lock(${++tips})`)"
+        holder = self.serve_beside(f"({again}, global.db ??= await connect()).{lock}")
         self.use_up(holder)
         command = self.assert_first_remedy_works("run out of locks", holder)
         self.assertEqual(command, f"ood restart {holder}")
