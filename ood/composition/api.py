@@ -284,7 +284,7 @@ def _sections(subsystems: Subsystems) -> Iterator[Sequence[Metric | Histogram]]:
     yield traffic_metrics(subsystems.records.traffic)
     yield subsystems.network.certificates.metrics()
     yield problem_metrics(subsystems.records.problems.unresolved())
-    yield backup_metrics(subsystems.backups.status())
+    yield backup_metrics(subsystems.backups.status(brief=True))
 
 
 async def _measure(subsystems: Subsystems) -> list[Metric | Histogram]:
