@@ -98,8 +98,8 @@ class DiagnosticsTests(PublicBrowserCase):
         self.assertEqual(viewer.get_by_role("button", name="Record").count(), 0)
 
         file = self.service.directory / "report.html"
-        with viewer.expect_download() as download:
-            viewer.get_by_role("button", name="Download report").click()
+        with viewer.expect_download() as download:  # a problem's remedy may have that button too
+            viewer.get_by_role("button", name="Download report").first.click()
         download.value.save_as(file)
         self.check_report(viewer, file)
         self.service.ood("report", "blog", "-o", str(file))
