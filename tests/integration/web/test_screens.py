@@ -271,8 +271,8 @@ class JobTests(ScreenCase):
         self.assertEqual((data / "uploads/a.txt").read_text(), "a\n")
 
     def test_clone_can_be_left_stopped(self) -> None:
-        self.add_app("wiki")
-        self.show("#/apps/wiki/clones")
+        self.add_app("diary")
+        self.show("#/apps/diary/clones")
         self.button("Clone").click()
         self.dialog().get_by_label("Start it").uncheck()
         self.submit("Clone", name="draft")
