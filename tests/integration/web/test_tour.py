@@ -67,6 +67,7 @@ AFTER_TROUBLE = {
 }
 """Scripts that open the dialogs which appear only when something has gone wrong."""
 NOT_OPENED = {
+    "builds.js": ["cancelling a migration, which test_unfinished_work opens"],
     "file-dialogs.js": [
         "the result of a restore",
         "the lack of a backup; test_unfinished_work opens both",
