@@ -22,16 +22,10 @@ from twisted.scripts import twistd
 
 from ood.common.clock import PeriodicCall
 from ood.problems.service import ProblemService
-from ood.traffic.history import TrafficHistory
-from ood.traffic.usage.recorder import UsageRecorder
 
 NAMED_MAX = 12
-PERIODIC = (
-    PeriodicCall.call_now.__code__,
-    ProblemService.refresh.__code__,  # a request for the problems runs their check early
-    TrafficHistory._record.__code__,  # these go on in later iterations, a slice in each
-    UsageRecorder._sample.__code__,
-)
+PERIODIC = (PeriodicCall.call_now.__code__, ProblemService.refresh.__code__)
+"""A request for the problems runs their periodic check early."""
 reactor: Any = installed
 
 
